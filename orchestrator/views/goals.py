@@ -41,6 +41,11 @@ class GoalState(StrEnum):
         """Whether work on the goal is still to come."""
         return self not in (GoalState.FAILED, GoalState.STOPPED, GoalState.LANDED, GoalState.DONE)
 
+    @property
+    def is_done(self) -> bool:
+        """Whether the goal has succeeded, with or without a change."""
+        return self in (GoalState.LANDED, GoalState.DONE)
+
 
 @dataclass(frozen=True, slots=True)
 class GoalView:

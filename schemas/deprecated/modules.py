@@ -60,6 +60,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.checkouts": ("workers.isolation.checkouts",),
     "workers.engine": ("workers.runtime.engine",),
     "workers.forge": ("workers.git.forge",),
+    "workers.git.forge.description": ("orchestrator.views.pull_request",),
     "workers.git.globs": ("schemas.globs",),
     "workers.llm.adapting": ("workers.llm.safeguards.adapting",),
     "workers.llm.anthropic_provider": ("workers.llm.providers.anthropic_provider",),

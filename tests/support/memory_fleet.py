@@ -14,6 +14,7 @@ from prometheus_client import CollectorRegistry
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.submissions import Submissions
+from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState
@@ -213,7 +214,7 @@ class MemoryFleet:
         agent_id = f"{role}/1"
         handlers = self.handlers(agent_id)
         if role not in self.agents:
-            return handlers.for_service(role)
+            return handlers.for_service(role, WorkspaceReport)
         declared, agent = self.roles[role], _Agent(self.agents[role])
         if declared.kind is RoleKind.MERGE:
             return handlers.for_executor(MergeTasks(handlers.files, handlers.records, agent))

@@ -34,6 +34,7 @@ from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.git.executor import GitTasks
+from codeconvoy.workers.tasks.git.publish_pull_request import Describe
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merges.executor import MergeTasks
@@ -59,10 +60,10 @@ class Handlers:
         self.files = fleet.files(self.workspaces)
         self.writer = fleet.writer(agent_id, self.workspaces, waiters)
 
-    def for_service(self, role: str) -> TaskHandler:
+    def for_service(self, role: str, describe: Describe) -> TaskHandler:
         """Build the handler of a service role. Call it in a running event loop."""
         if role == GIT_ROLE:
-            return self.for_executor(self._git_tasks())
+            return self.for_executor(self._git_tasks(describe))
         if role == MERGE_ROLE:
             return self.for_executor(MergeTasks(self.files, self.records))
         assert role == RUNNER_ROLE, role
@@ -94,12 +95,12 @@ class Handlers:
             is_broker_away=self._is_broker_away,
         )
 
-    def _git_tasks(self) -> Executor:
+    def _git_tasks(self, describe: Describe) -> Executor:
         fleet, settings = self._fleet, self._fleet.settings
         access = WorkspaceAccess(
             self.workspaces, self.writer, settings.cache, fleet.tracing, settings.identity
         )
-        return GitTasks(access, fleet.jobs(), os.environ)
+        return GitTasks(access, fleet.jobs(), os.environ, describe)
 
     def _runner_tasks(self) -> Executor:
         redact, settings = self._fleet.redact, self._fleet.settings

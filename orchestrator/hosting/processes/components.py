@@ -165,6 +165,7 @@ class ComponentMaker:
 
     async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:
         # A process that has only folds never loads the agents and their sandboxes.
+        from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
         from codeconvoy.workers.roles.factory import check_role
         from codeconvoy.workers.roles.handlers import Handlers
 
@@ -179,7 +180,7 @@ class ComponentMaker:
         def handler() -> Handler:
             handlers = Handlers(fleet, agent_id, self._waiters, lambda: health.is_broker_away)
             if declared is None:
-                return handlers.for_service(role)
+                return handlers.for_service(role, WorkspaceReport)
             return handlers.for_agent(declared, chain, pause)
 
         slots = declared.concurrency if declared is not None else SERVICE_SLOTS[role]

@@ -15,7 +15,7 @@ from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.tasks.git.import_files import import_files
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
-from codeconvoy.workers.tasks.git.publish_pull_request import publish_pull_request
+from codeconvoy.workers.tasks.git.publish_pull_request import Describe, publish_pull_request
 from codeconvoy.workers.tasks.git.revert import revert
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.task_handler import Executor
@@ -25,10 +25,15 @@ class GitTasks(Executor):
     """The `Executor` of the role `git`."""
 
     def __init__(
-        self, access: WorkspaceAccess, jobs: Jobs | None = None, environment: Mapping[str, str] | None = None
+        self,
+        access: WorkspaceAccess,
+        jobs: Jobs | None = None,
+        environment: Mapping[str, str] | None = None,
+        describe: Describe | None = None,
     ) -> None:
         """`environment` names forges and holds their tokens."""
         self._access, self._jobs, self._environment = access, jobs, environment or {}
+        self._describe = describe
 
     @override
     async def execute(self, task: Task) -> ProposalPayload | None:
@@ -47,8 +52,10 @@ class GitTasks(Executor):
         # A restarted orchestrator repeats its last tasks. The user may have deleted the branch since.
         if (job := await self._job_of(task)) and job.ended:
             return None
-        if work.pull_request is not None and not work.is_interim and self._jobs:
-            publishing = publish_pull_request(self._access, self._jobs, task, work, self._environment)
+        if work.pull_request is not None and not work.is_interim and self._jobs and self._describe:
+            publishing = publish_pull_request(
+                self._access, self._jobs, self._describe, task, work, self._environment
+            )
         else:
             publishing = publish_changes(self._access, task, work)
         advice = f". The work is kept in workspace {task.workspace!a}: run `convoy publish` then"

@@ -4,8 +4,9 @@ The branch is written whatever the servers do. Each step first reads what is the
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack
+from typing import Protocol
 
 from msgspec.structs import replace
 
@@ -15,7 +16,6 @@ from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Published, PullRequestLink
 from codeconvoy.schemas.tasks import PublishWork, Task
-from codeconvoy.workers.git.forge.description import WorkspaceReport
 from codeconvoy.workers.git.forge.markdown import has_sections, new_body, updated_body
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState
 from codeconvoy.workers.git.outgoing import fork_point
@@ -32,8 +32,29 @@ _MAX_PROBLEM_CHARS = 9_500
 _NO_FORGE = "the host is no forge with a token, so the branch was only pushed"
 
 
+class Description(Protocol):
+    """The text and the state of a pull request."""
+
+    @property
+    def is_draft(self) -> bool: ...
+
+    def title(self) -> str: ...
+
+    def sections(self) -> dict[str, str]: ...
+
+
+Describe = Callable[[Sequence[JobState], Published, Collection[str]], Description]
+"""Takes a workspace's jobs, what is published, and the tasks in the diff. The process that hosts the worker
+provides it, so that a pull request shows the same goals as the terminal and the board."""
+
+
 async def publish_pull_request(
-    access: WorkspaceAccess, jobs: Jobs, task: Task, work: PublishWork, environment: Mapping[str, str]
+    access: WorkspaceAccess,
+    jobs: Jobs,
+    describe: Describe,
+    task: Task,
+    work: PublishWork,
+    environment: Mapping[str, str],
 ) -> Proposed:
     """Do what `publish_changes` does, and update the pull request. Its link names what has failed there."""
     wanted = work.pull_request
@@ -53,7 +74,7 @@ async def publish_pull_request(
         proposed = await publish_changes(access, task, work)
         published = proposed.result
         assert isinstance(published, Published), "publishing has no other result"
-        update = _Update(jobs, task, await access.view(task.workspace), published)
+        update = _Update(jobs, describe, task, await access.view(task.workspace), published)
         if remote is not None and failure is None:
             try:
                 await update.run(remote)
@@ -73,9 +94,11 @@ async def publish_pull_request(
 class _Update:
     """One update of a pull request. `link` has what is done so far."""
 
-    def __init__(self, jobs: Jobs, task: Task, view: WorkspaceView, published: Published) -> None:
+    def __init__(
+        self, jobs: Jobs, describe: Describe, task: Task, view: WorkspaceView, published: Published
+    ) -> None:
         self._jobs, self._task, self._view, self._published = jobs, task, view, published
-        known = link_of(view)
+        self._describe, known = describe, link_of(view)
         job_ids = tuple(dict.fromkeys(filter(None, (*known.jobs, task.job_id))))
         self.link: PullRequestLink = replace(known, jobs=job_ids, note="", problem="")
 
@@ -105,7 +128,7 @@ class _Update:
         changes = await remote.access.workspaces.changes(self._view.name, 0, self._published.change)
         landed = {change.task_id for change in changes if any(file.path in paths for file in change.files)}
         job_ids = dict.fromkeys(filter(None, (*(change.job_id for change in changes), *self.link.jobs)))
-        report = WorkspaceReport(await self._read_jobs(list(job_ids)), self._published, landed)
+        report = self._describe(await self._read_jobs(list(job_ids)), self._published, landed)
         if pull is None:
             await self._open(remote, remote.forge, report)
         else:
@@ -126,7 +149,7 @@ class _Update:
             raise Unavailable("projection", "the projection lacks the job", "See `convoy doctor`")
         return found
 
-    async def _open(self, remote: PullRequestRemote, forge: Forge, report: WorkspaceReport) -> None:
+    async def _open(self, remote: PullRequestRemote, forge: Forge, report: Description) -> None:
         assert remote.head is not None, "a forge has the repository of the branch"
         title, branch = remote.wanted.title or report.title(), self._published.branch
         body = f"{new_body(report.sections())}\n\n{await remote.signature(self._view)}"
@@ -145,7 +168,7 @@ class _Update:
         )
         self.link = replace(self.link, number=pull.number, url=pull.url, is_draft=report.is_draft, note=note)
 
-    async def _edit(self, forge: Forge, pull: PullRequest, report: WorkspaceReport) -> None:
+    async def _edit(self, forge: Forge, pull: PullRequest, report: Description) -> None:
         known = link_of(self._view)
         self.link = replace(self.link, number=pull.number, url=pull.url)
         pull = await forge.pull_request(pull.number)  # a person may have edited it during the push

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.actions.submit import _as_json
 from codeconvoy.orchestrator.service.submissions import read_job
 from codeconvoy.orchestrator.views.lookup import latest_retry
+from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitted
@@ -137,7 +138,7 @@ def test_a_repeated_publishing_task_does_not_restore_a_branch_deleted_after_the_
             job = await project.cancelled()
             git(project.repo, "branch", "-D", "out")
             (task,) = (one.task for one in job.tasks.values() if isinstance(one.task.work, PublishWork))
-            handler = fleet.handlers("git/2").for_service("git")
+            handler = fleet.handlers("git/2").for_service("git", WorkspaceReport)
             await handler.handle(Record("tasks", 0, 0, task.task_id, fleet.codec.encode(task)))
         assert not git(project.repo, "branch", "--list", "out")
 

@@ -11,6 +11,8 @@ from codeconvoy.orchestrator.actions import retry as retrying
 from codeconvoy.orchestrator.actions.cancel import cancel_task
 from codeconvoy.orchestrator.actions.retry import retry_task
 from codeconvoy.orchestrator.actions.tell import add_rule
+from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.job_file.loading import check, roles_asked, spec_of_goals
 from codeconvoy.orchestrator.job_file.task_commands import read_command
 from codeconvoy.orchestrator.views.goals import goals_of
@@ -18,7 +20,7 @@ from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.errors import AgentError, BadInput
-from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.roles.registry import load_roles
@@ -162,3 +164,34 @@ def test_the_stronger_role_is_checked_before_the_job_starts(tmp_path, role, reas
 def test_a_command_that_could_be_taken_for_another_is_refused(fields):
     with pytest.raises(BadInput):
         read_command({"job_id": "j", **fields})
+
+
+@pytest.mark.parametrize("action", ["retry the job", "retry the task", "tell"])
+def test_the_client_waits_for_a_job_that_is_ending_and_then_continues_it(play, action):
+    async def story(fleet):
+        ending = msgspec.structs.replace(await fleet.start(slow("one")), ends_as=JobStatus.PARTIAL)
+        projection, is_waited_for = fleet.jobs(), asyncio.Event()
+
+        class Lagging:
+            """Shows the job as ending, until the client reports that it waits."""
+
+            async def job(self, job_id):
+                return await projection.job(job_id) if is_waited_for.is_set() else ending
+
+            async def jobs(self):
+                return [await self.job("job")]
+
+        if action == "tell":  # a cancelled task takes no message
+            fleet.released.set()
+        else:
+            await fleet.tell("job", CancelRequested(requested_by="ann", reason=""))
+        await fleet.end_of("job")
+        fleet.jobs = Lagging
+        steering = Steering(fleet, load_settings(), lambda note: is_waited_for.set())
+        if action == "tell":
+            continuation = await steering.tell("one", "Be brief")
+        else:
+            continuation = await steering.retry("job" if action == "retry the job" else "one")
+        assert is_waited_for.is_set() and continuation.job.ended and continuation.successor is not None
+
+    play(story)

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.orchestrator.views.campaign import Forecast, campaign_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.left_work import job_commands
+from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.campaign_records import Finder, Quota
 from codeconvoy.schemas.events import Strategy, Usage
@@ -28,7 +29,6 @@ from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import EditWork, FindWork, ImportWork
-from codeconvoy.workers.git.forge.description import WorkspaceReport
 from codeconvoy.workers.runtime.projection.job_fields import dump
 from tests.support.campaign_world import CampaignWorld, problems_in
 from tests.support.job_world import JobWorld, cast
@@ -153,7 +153,7 @@ def test_a_pull_request_shows_one_goal_and_is_a_draft_while_problems_are_left(fa
 
     world.play(agent)
     report = WorkspaceReport([world.state], world.state.published, set(world.state.tasks))
-    line = "[x] improve it (a)" if failures == 1 else "[ ] improve it (a): not done: 20 of 60 problems left"
+    line = "[x] improve it (a)" if failures == 1 else "[ ] improve it (a): not done, 20 of 60 problems left"
     assert (report.title(), report.sections()["goals"]) == ("improve it", f"### Goals\n\n- {line}")
     assert report.is_draft == bool(dict(job_commands(world.state))) == (failures == 2)
 

@@ -1,10 +1,13 @@
 """The job that `convoy run` makes of its arguments, the current folder and convoy.toml."""
 
 import shlex
+from dataclasses import fields
 
 import pytest
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, read_defaults, render_defaults
+from codeconvoy.orchestrator.client.options import JobOptions, make_job
+from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.schemas.errors import BadInput
 from tests.support.git_repos import git, repository
@@ -164,3 +167,20 @@ def test_options_override_a_job_file(repo):
     assert (spec.budget.usd, spec.budget.tokens, spec.workspace) == (5, 9, "w")
     assert (spec.prepare, spec.check, spec.check_report) == ("pip", "tox", "")
     assert job(repo, "job.yaml").budget.usd == 1
+
+
+def test_the_client_takes_every_option_that_shapes_a_job(repo):
+    names = {field.name for group in (RunOptions, PullRequestOptions) for field in fields(group)}
+    assert names - JobOptions.__annotations__.keys() == {
+        "is_dry_run",
+        "is_detached",
+        "is_verbose",
+        "output",
+        "pull_request",
+    }
+    options = {"review": ["aider"], "task_budget": 2, "no_gate": True, "pr": True, "pr_base": "next"}
+    spec = make_job(repo, ["Fix it"], options, repo.parent / "cache", print)
+    assert (spec.accept.reviewers, spec.budget.task_usd, spec.gate) == (("aider",), 2, False)
+    assert (spec.pull_request.base, spec.check) == ("next", "make test")
+    with pytest.raises(TypeError, match="bugdet"):
+        make_job(repo, ["Fix it"], {"bugdet": 1}, repo.parent / "cache", print)

@@ -1,10 +1,12 @@
 """Describes the jobs of a workspace for its pull request: goals, reviews, check and cost."""
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import cached_property
 
-from msgspec.structs import replace
-
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
@@ -29,17 +31,7 @@ _TITLE_CHARS = 100
 _OUTPUT_CHARS = 3_000
 
 
-@dataclass(frozen=True, slots=True)
-class _Goal:
-    """An author's task, across the jobs that have continued it."""
-
-    first: TaskState
-    is_done: bool
-    has_landed: bool
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class WorkspaceReport:
     """The work that a pull request holds."""
 
@@ -57,93 +49,76 @@ class WorkspaceReport:
             return True
         if not last.ended and _checks(last) and not self.published.checked_commit:
             return True  # people have put something on the branch since the check
-        return bool(_spec_of(last).retry.follow_up) and not all(goal.is_done for goal in self._goals())
+        return bool(_spec_of(last).retry.follow_up) and not all(goal.state.is_done for goal in self._goals)
 
     def title(self) -> str:
         """Return the first line of the first goal that has landed, and count the others."""
-        lines = [_first_line(goal.first.task.goal) for goal in self._goals() if goal.has_landed]
+        lines = [goal.title for goal in self._goals if self._has_landed(goal)]
         if (first := _spec_of(self.jobs[0])).planner:
-            lines = [_first_line(first.goal)]
+            lines = [first_line(first.goal)]
         title, *others = dict.fromkeys(lines or [self.published.branch])
         return defuse(one_line(title, _TITLE_CHARS)) + (f" (and {len(others)} more)" if others else "")
 
     def sections(self) -> dict[str, str]:
         """Return the Markdown of each section, by name."""
         return {
-            "goals": f"### Goals\n\n{_listed(self._goal_lines())}",
+            "goals": f"### Goals\n\n{_listed(list(self._goal_lines()))}",
             "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
             "reviews": f"### Reviews\n\n{_listed(self._review_lines()) or 'No agent has reviewed the work.'}",
             "check": f"### Check\n\n{self._check()}{self._weakened()}{self._changed_tests()}",
             "cost": f"### Cost\n\n{self._cost()}",
         }
 
-    def _goals(self) -> list[_Goal]:
-        goals: dict[str, _Goal] = {}
-        """The goals, by the id of their first task."""
-        origins: dict[str, str] = {}
-        by_subject: dict[tuple[str, str, str], str] = {}
-        for job in self.jobs:
-            if (spec := _spec_of(job)).until:  # its tasks are one goal, also across retries
-                key = f"{spec.until}\n{spec.goal}"
-                if (whole := self._campaign_goal(job, goals.get(key))) is not None:
-                    goals[key] = whole
-                continue
-            for state in _authors(job):
-                task, unit = state.task, job.units[state.unit]
-                known = next((origins[one] for one in task_ids(task) if one in origins), "")
-                # A retry does not name the earlier task if that has left no work.
-                subject = task.role, task.path, task.goal
-                origin = known or (_spec_of(job).retry.job and by_subject.get(subject)) or task.task_id
-                origins[task.task_id] = by_subject[subject] = origin
-                before = goals.get(origin)
-                # A failed follow-up does not undo the work that was done before.
-                is_done = unit.stage is Stage.DONE or (before is not None and before.is_done)
-                has_landed = task.task_id in self.landed or (before is not None and before.has_landed)
-                reason = state.reason or unit.reason or state.status
-                goals[origin] = _Goal(before.first if before else state, is_done, has_landed, reason)
-        return list(goals.values())
-
-    def _campaign_goal(self, job: JobState, before: _Goal | None) -> _Goal | None:
-        authors, campaign = list(_authors(job)), job.campaign
-        first = before.first if before else next(iter(authors), None)
-        if first is None or not campaign.curve:
-            return before
-        has_landed = any(state.task.task_id in self.landed for state in authors)
-        return _Goal(
-            replace(first, task=replace(first.task, goal=_spec_of(job).goal)),
-            is_done=not campaign.left,
-            has_landed=has_landed or (before is not None and before.has_landed),
-            reason=describe_left(campaign.start, campaign.left),
-        )
-
-    def _goal_lines(self) -> list[str]:
-        lines = []
-        for goal in self._goals():
-            task = goal.first.task
-            subject = inline(f"{task.path}: " * bool(task.path) + _first_line(task.goal), _LINE_CHARS)
-            if not goal.is_done:
-                outcome = f": not done: {inline(goal.reason, _LINE_CHARS)}"
-            else:
-                outcome = "" if goal.has_landed else ": no change"
-            box = "x" if goal.is_done and goal.has_landed else " "
-            lines.append(f"- [{box}] {subject} ({inline(task.role, _LINE_CHARS)}){outcome}")
-        return lines
-
-    def _resolved_issues(self) -> list[int]:
-        goals, resolved = self._goals(), set[int]()
+    @cached_property
+    def _goals(self) -> list[GoalView]:
+        """Each goal once, with the authors of all jobs that have continued it."""
+        goals: dict[str, GoalView] = {}
+        origins: dict[object, str] = {}
         for job in self.jobs:
             spec = _spec_of(job)
-            own = [goal for goal in goals if goal.first.task.job_id == job.job_id]
+            for goal in _listed_goals(JobView(job)):
+                task = goal.authors[0].state.task
+                # A retry does not name the earlier task if that has left no work.
+                subject = (spec.until, spec.goal) if spec.until else (task.role, task.path, task.goal)
+                names = (*task_ids(task), subject) if spec.retry.job or spec.until else task_ids(task)
+                origin = next((origins[name] for name in names if name in origins), task.task_id)
+                origins[task.task_id] = origins[subject] = origin
+                if (before := goals.get(origin)) is not None:
+                    # A failed follow-up does not undo the work that was done before.
+                    latest = before if before.state.is_done and not spec.until else goal
+                    authors = (*before.authors, *goal.authors)
+                    goal = replace(before, state=latest.state, reason=latest.reason, authors=authors)
+                goals[origin] = goal
+        return list(goals.values())
+
+    def _has_landed(self, goal: GoalView) -> bool:
+        return any(author.state.task.task_id in self.landed for author in goal.authors)
+
+    def _goal_lines(self) -> Iterator[str]:
+        for goal in self._goals:
+            path = goal.authors[0].state.task.path
+            subject = inline(f"{path}: {goal.title}" if path else goal.title, _LINE_CHARS)
+            if not goal.state.is_done:
+                outcome = f": not done, {inline(goal.reason, _LINE_CHARS)}"
+            else:
+                outcome = "" if self._has_landed(goal) else ": no change"
+            yield f"- [{' ' if outcome else 'x'}] {subject} ({inline(goal.role, _LINE_CHARS)}){outcome}"
+
+    def _resolved_issues(self) -> list[int]:
+        resolved = set[int]()
+        for job in self.jobs:
+            spec = _spec_of(job)
+            own = [goal for goal in self._goals if goal.authors[0].job is job]
             # A follow-up has the links of the job that it continues, but no goals of its own.
             for link in spec.pull_request.closes if spec.pull_request else ():
-                needed = [goal for goal in own if link.task in ("", goal.first.name)]
-                if any(goal.has_landed for goal in needed) and all(goal.is_done for goal in needed):
+                needed = [goal for goal in own if link.task in ("", goal.authors[0].state.name)]
+                if any(map(self._has_landed, needed)) and all(goal.state.is_done for goal in needed):
                     resolved.add(link.issue)
         return sorted(resolved)
 
     def _review_lines(self) -> list[str]:
         return [
-            f"- {inline(state.task.path or _first_line(state.task.goal), _TITLE_CHARS)}: "
+            f"- {inline(state.task.path or first_line(state.task.goal), _TITLE_CHARS)}: "
             + inline(str(ballot), _LINE_CHARS)
             for job in self.jobs
             for state in _in_order(job)
@@ -217,8 +192,21 @@ def _in_order(job: JobState) -> list[TaskState]:
     return sorted(job.tasks.values(), key=lambda state: state.number)
 
 
-def _authors(job: JobState) -> Iterator[TaskState]:
-    return (state for state in _in_order(job) if kind_of(state.task.work).takes_messages)
+def _listed_goals(view: JobView) -> list[GoalView]:
+    """Return a goal for each author, since a follow-up may continue one alone. A campaign is one goal."""
+    goals = [
+        replace(goal, title=first_line(task.goal), role=task.role, authors=(author,))
+        for goal in goals_of(view)
+        for author in goal.authors
+        if kind_of((task := author.state.task).work).takes_messages
+    ]
+    if (campaign := view.campaign) is None:
+        return goals
+    if not (goals and campaign.is_counted):
+        return []
+    state = GoalState.STOPPED if campaign.left else GoalState.LANDED
+    title, reason = first_line(_spec_of(view.job).goal), describe_left(campaign.start, campaign.left)
+    return [GoalView(title, state, reason, goals[0].role, [goal.authors[0] for goal in goals])]
 
 
 def _checks(job: JobState) -> list[tuple[str, Checked]]:
@@ -228,10 +216,6 @@ def _checks(job: JobState) -> list[tuple[str, Checked]]:
         for state in _in_order(job)
         if _is_final_check(state) and isinstance(state.result, Checked)
     ]
-
-
-def _first_line(text: str) -> str:
-    return text.strip().partition("\n")[0]
 
 
 def _listed(lines: Sequence[str]) -> str:

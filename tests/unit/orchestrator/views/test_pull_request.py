@@ -2,6 +2,9 @@
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.views.goals import goals_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
@@ -10,7 +13,6 @@ from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, PullRequestSpec, TaskSpec
 from codeconvoy.schemas.results import Published, PullRequestLink, Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PublishWork, ReleaseWork, ReviewWork
-from codeconvoy.workers.git.forge.description import WorkspaceReport
 from codeconvoy.workers.git.forge.markdown import new_body
 from tests.support.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -62,7 +64,8 @@ def test_only_work_in_the_diff_closes_an_issue():
     world.void(world.one(EditWork)[0], "Closes #7")
     report = report_of(world, undone=["t1"])
     assert report.is_draft and report.sections()["issues"] == "Closes #10"
-    assert "- [ ] failed (author): not done: Closes #\u200b7" in report.sections()["goals"]
+    assert goals_of(JobView(world.state))[-1].reason == "failed: Closes #7"
+    assert "- [ ] failed (author): not done, failed: Closes #\u200b7" in report.sections()["goals"]
 
 
 def test_a_red_check_makes_a_draft_with_its_output():

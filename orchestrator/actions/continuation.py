@@ -29,5 +29,11 @@ class Continuation:
         return self.taken_by or self.job.job_id
 
     @property
+    def next_job(self) -> tuple[JobSpec, str]:
+        """The job that needs workers, and its id; empty if it is still to be submitted."""
+        assert self.job.spec is not None, "only an accepted job is continued"
+        return (self.job.spec, self.job_id) if self.successor is None else (self.successor, "")
+
+    @property
     def is_in_new_job(self) -> bool:
         return self.successor is not None or self.job_id != self.job.job_id

@@ -52,7 +52,7 @@ class AsyncClient:
         options.setdefault("wait_for_answers", False)
         cache, say = self._settings.cache, self._control.say
         spec = await asyncio.to_thread(make_job, self._directory, goals, options, cache, say)
-        return await self._control.start(spec, key)
+        return await self._control.start(spec, key=key)
 
     async def start_file(
         self, path: str | os.PathLike[str], *, key: str = "", **options: Unpack[JobOptions]
@@ -60,7 +60,7 @@ class AsyncClient:
         """Start the job of a job file, and return its id. A relative path counts from the directory."""
         file = (self._directory / path).resolve()
         spec = await asyncio.to_thread(read_job, file, options, self._settings.cache, self._control.say)
-        return await self._control.start(spec, key)
+        return await self._control.start(spec, key=key)
 
     async def jobs(self) -> list[JobReport]:
         """Return all jobs, the latest first."""

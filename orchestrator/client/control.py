@@ -7,30 +7,25 @@ watches it.
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import TypeVar
 
 import msgspec
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
-from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.client.steering import Steering
-from codeconvoy.orchestrator.client.threads import in_thread, quietly
+from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import (
     FleetKind,
-    StartedJob,
     fleet_for_job,
-    hand_over,
-    keep_working,
     preview_here,
-    start_job,
     submit_job,
 )
 from codeconvoy.orchestrator.hosting.local.leases import (
@@ -40,6 +35,7 @@ from codeconvoy.orchestrator.hosting.local.leases import (
     has_history,
     has_standing_fleet,
     has_working_fleet,
+    lease,
     stored_lease,
 )
 from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_patiently
@@ -119,48 +115,31 @@ class JobControl:
     @asynccontextmanager
     async def visit(self, *, writes: bool = False) -> AsyncIterator[FleetVisit]:
         """Connect to the fleet. A local one that is not up is started without agents."""
-        lease = stored_lease(self.settings, self.say, writes=writes, lingers=self.lingers)
-        async with in_thread(lease) as grant, self._connect() as fleet:
+        stored = stored_lease(self.settings, self.say, writes=writes, lingers=self.lingers)
+        async with in_thread(stored) as grant, self._connect() as fleet:
             yield FleetVisit(fleet, grant)
-
-    # Detached jobs
-
-    def start_blocking(self, spec: JobSpec, key: str = "") -> tuple[Preview, StartedJob]:
-        preview = self.preview(spec)
-        return preview, start_job(self.settings, preview, self.say, lingers=self.lingers, key=key)
-
-    async def start(self, spec: JobSpec, key: str = "") -> str:
-        """Start a job. A thread can't be cancelled, so each step has its own: Ctrl-C prevents the next."""
-        preview = await asyncio.to_thread(self.preview, spec)
-        async with in_thread(self._fleet_for(preview.spec)) as kind:
-            submit = partial(hand_over, self.settings, kind, preview, self.say, lingers=self.lingers, key=key)
-            return (await asyncio.to_thread(quietly, submit)).job_id
-
-    async def steer(self, steer: Steer) -> Continuation:
-        """Retry or tell. Then start the successor, or see that the job which has the work has workers."""
-        was_working = await asyncio.to_thread(lambda: self.is_working)
-        async with self.visit(writes=True) as visit:
-            continuation = await steer(self.steering(visit.fleet))
-            if continuation.successor is not None:
-                return replace(continuation, taken_by=await self.start(continuation.successor))
-            if _needs_workers(continuation, visit.grant, was_working) and (spec := continuation.job.spec):
-                provide = partial(keep_working, self.settings, continuation.job_id, spec, self.say)
-                await asyncio.to_thread(quietly, provide)
-            return continuation
 
     # Attended jobs
 
     @contextmanager
-    def attend(self, spec: JobSpec, job_id: str = "") -> Iterator[AttendedJob]:
-        """Provide the workers of a new job, or of the open job `job_id`, until the block ends."""
+    def attend(self, spec: JobSpec, job_id: str = "", key: str = "") -> Iterator[AttendedJob]:
+        """Provide the workers of a new job, or of the open job `job_id`, until the block ends.
+
+        They get the environment and the working directory of this process.
+        """
         preview = None if job_id else self.preview(spec)
+        spec = preview.spec if preview else spec
 
         async def begin(fleet: Fleet) -> str:
             if preview is None:
                 return job_id
-            return await submit_job(fleet, preview, self.say, is_starting=kind is not FleetKind.STANDING)
+            return await submit_job(
+                fleet, preview, self.say, is_starting=kind is not FleetKind.STANDING, key=key
+            )
 
-        with self._fleet_for(preview.spec if preview else spec) as kind:
+        with fleet_for_job(
+            self.settings, roles_asked(spec), spec.parallel, self.say, lingers=self.lingers
+        ) as kind:
             yield AttendedJob(kind, preview, begin)
 
     @contextmanager
@@ -176,15 +155,47 @@ class JobControl:
             continuation = asyncio.run(run())
             yield continuation, _needs_workers(continuation, grant, was_working)
 
-    def _fleet_for(self, spec: JobSpec) -> AbstractContextManager[FleetKind]:
-        return fleet_for_job(self.settings, roles_asked(spec), spec.parallel, self.say, lingers=self.lingers)
+    # Detached jobs
+
+    def detach(self, job: AttendedJob) -> tuple[str, str]:
+        """Let a job go on without this process. Return its id, and a new job's workspace if known."""
+
+        def keep_fleet(job_id: str) -> None:
+            with lease(self.settings, (), self.say, job_id, lingers=self.lingers) as grant:
+                if grant is None and self.settings.notify:
+                    self.say(
+                        "Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY"
+                    )
+
+        async def run() -> tuple[str, str]:
+            async with self._connect(has_topics=False) as fleet:
+                job_id = await job.begin(fleet)
+                await asyncio.to_thread(keep_fleet, job_id)
+                return job_id, await workspace_of(fleet, job.preview, job_id) if job.preview else ""
+
+        return asyncio.run(run())
+
+    async def start(self, spec: JobSpec, job_id: str = "", key: str = "") -> str:
+        """Attend and detach. A thread can't be cancelled, so each has its own: Ctrl-C prevents the second."""
+        async with in_thread(self.attend(spec, job_id, key)) as job:
+            return (await asyncio.to_thread(self.detach, job))[0]
+
+    async def steer(self, steer: Steer) -> Continuation:
+        """Retry or tell. Then start the successor, or see that the job which has the work has workers."""
+        was_working = await asyncio.to_thread(lambda: self.is_working)
+        async with self.visit(writes=True) as visit:
+            continuation = await steer(self.steering(visit.fleet))
+            if _needs_workers(continuation, visit.grant, was_working):
+                return replace(continuation, taken_by=await self.start(*continuation.next_job))
+            return continuation
 
     @asynccontextmanager
-    async def _connect(self) -> AsyncIterator[Fleet]:
+    async def _connect(self, *, has_topics: bool = True) -> AsyncIterator[Fleet]:
         try:
             with printing_outages(self.settings, self.say):
                 async with connect(self.settings, os.environ) as fleet:
-                    await check_partitions(fleet.bus, fleet.topics)
+                    if has_topics:
+                        await check_partitions(fleet.bus, fleet.topics)
                     yield fleet
         except RedisError as error:
             raise redis_unavailable(error) from error

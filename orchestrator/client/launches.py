@@ -100,7 +100,8 @@ def _start(key: str) -> None:
 
     try:
         control = JobControl(load_settings(), say)
-        control.start_blocking(decoding.from_json(sys.stdin.buffer.read(), type=JobSpec), key)
+        with control.attend(decoding.from_json(sys.stdin.buffer.read(), type=JobSpec), key=key) as job:
+            control.detach(job)
     except ConvoyError as error:
         # If the key is taken, the fleet has the same work, with another budget or other uncommitted changes.
         if not (isinstance(error, BadInput) and error.field == "key"):

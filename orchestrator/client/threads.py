@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, asynccontextmanager
 from typing import TypeVar
@@ -12,12 +12,6 @@ from codeconvoy.orchestrator.hosting.local.pinned_jars import SHOWS_DOWNLOADS
 T = TypeVar("T")
 
 
-def quietly(work: Callable[[], T]) -> T:
-    """Call a function that may start a fleet, in a thread of its own, and print nothing of that."""
-    SHOWS_DOWNLOADS.set(False)
-    return work()
-
-
 @asynccontextmanager
 async def in_thread(context: AbstractContextManager[T]) -> AsyncIterator[T]:
     """Enter and leave a blocking context in a thread. A caller that is cancelled does not wait for either."""
@@ -25,6 +19,7 @@ async def in_thread(context: AbstractContextManager[T]) -> AsyncIterator[T]:
     entered.set_running_or_notify_cancel()  # so that it can't be cancelled
 
     def hold() -> None:
+        SHOWS_DOWNLOADS.set(False)
         try:
             with context as value:
                 entered.set_result(value)
@@ -34,7 +29,7 @@ async def in_thread(context: AbstractContextManager[T]) -> AsyncIterator[T]:
                 raise
             entered.set_exception(error)
 
-    threading.Thread(target=quietly, args=(hold,), daemon=True).start()
+    threading.Thread(target=hold, daemon=True).start()
     try:
         yield await asyncio.wrap_future(entered)
     finally:

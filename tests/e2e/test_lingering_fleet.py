@@ -24,16 +24,9 @@ exec sh -c "$(sed -n 's/^RUN //p' | head -1)"
 """
 CLIENT = """
 import sys
-from pathlib import Path
-from codeconvoy.orchestrator.actions.submit import preview
-from codeconvoy.orchestrator.fleet.connection import roles_of
-from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.hosting.local.job_fleet import start_job
-from codeconvoy.orchestrator.job_file.loading import spec_of_goals
+from codeconvoy.orchestrator.client import Client
 
-settings = load_settings()
-spec = spec_of_goals(Path.cwd(), ["RUN sleep 2; echo 1 > one.txt"], ["script"])
-start_job(settings, preview(spec, roles_of(settings), settings.cache), print)
+Client(on_note=print).start("RUN sleep 2; echo 1 > one.txt", agent="script")
 assert not [name for name in sys.modules if ".ui." in name]
 """
 CONVOY = ("-m", "codeconvoy.orchestrator")

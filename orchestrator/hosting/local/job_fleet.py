@@ -1,18 +1,17 @@
 """Provides a fleet for a job, and submits the job to it: the standing fleet, or one on demand with its roles.
 
-Every front end starts jobs through this module, and passes a function `say` that shows notes to its user.
+The client calls this module, and passes a function `say` that shows notes to its user.
 """
 
 import asyncio
 import os
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from enum import Enum, auto
 
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.submit import Preview, preview, submit, workspace_of
+from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.fleet.connection import (
     check_partitions,
     connect,
@@ -32,7 +31,7 @@ from codeconvoy.orchestrator.hosting.local.leases import (
     is_on_demand,
     lease,
 )
-from codeconvoy.orchestrator.hosting.local.outages import printing_outages, read_patiently
+from codeconvoy.orchestrator.hosting.local.outages import read_patiently
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
@@ -59,16 +58,6 @@ class FleetKind(Enum):
     """On demand, with a broker that forgets everything."""
 
 
-@dataclass(frozen=True, slots=True)
-class StartedJob:
-    """A job that a fleet has accepted."""
-
-    job_id: str
-    workspace: str
-    """Empty if the fleet has not chosen one yet."""
-    fleet: FleetKind
-
-
 def preview_here(settings: Settings, job: JobSpec, say: Say, *, runs_here: bool = False) -> Preview:
     """Preview a job, and report warnings. If it `runs_here`, this machine must be able to run its roles."""
     from codeconvoy.workers.roles.factory import check_declared  # imports all agents
@@ -87,60 +76,6 @@ def preview_here(settings: Settings, job: JobSpec, say: Say, *, runs_here: bool 
                 raise
             say(f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {bad}")
     return looked
-
-
-def start_job(
-    settings: Settings, looked: Preview, say: Say, *, lingers: bool = True, key: str = ""
-) -> StartedJob:
-    """Submit a job that goes on without this process. If no fleet runs, one is started.
-
-    This blocks until the job is accepted, so call it in a thread if an event loop runs. The workers get the
-    environment and the working directory of this process.
-
-    Args:
-        settings: those of this process's environment; `data`, `cache` and `roles` may differ from it.
-        looked: the job, from `actions.submit.preview`.
-        say: is called with each note, also from other threads.
-        lingers: a fleet on demand stays for CONVOY_LINGER_SECONDS after the job's end.
-        key: as for `actions.submit.submit`.
-
-    Raises:
-        BadInput: the job is refused, or one of its roles can't run on this machine.
-        Unavailable: the fleet does not start, or does not answer.
-    """
-    with fleet_for_job(
-        settings, roles_asked(looked.spec), looked.spec.parallel, say, lingers=lingers
-    ) as kind:
-        return hand_over(settings, kind, looked, say, lingers=lingers, key=key)
-
-
-def hand_over(
-    settings: Settings, kind: FleetKind, looked: Preview, say: Say, *, lingers: bool = True, key: str = ""
-) -> StartedJob:
-    """Do what `start_job` does, inside of `fleet_for_job`."""
-
-    def detach(job_id: str) -> None:
-        with lease(settings, (), say, job_id, lingers=lingers) as grant:
-            if grant is None and settings.notify:
-                say("Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY")
-
-    async def start() -> StartedJob:
-        async with connect(settings, os.environ) as fleet:
-            job_id = await submit_job(fleet, looked, say, is_starting=kind is not FleetKind.STANDING, key=key)
-            await asyncio.to_thread(detach, job_id)
-            return StartedJob(job_id, await workspace_of(fleet, looked, job_id), kind)
-
-    with printing_outages(settings, say), _redis_errors():
-        return asyncio.run(start())
-
-
-def keep_working(settings: Settings, job_id: str, spec: JobSpec, say: Say) -> None:
-    """Let a job that is open go on without this process. Blocks and raises as `start_job` does."""
-    with (
-        fleet_for_job(settings, roles_asked(spec), spec.parallel, say, lingers=True),
-        lease(settings, (), say, job_id, lingers=True),
-    ):
-        pass
 
 
 @contextmanager

@@ -51,7 +51,7 @@ async def start_job(visit: Visit, form: Form) -> ActionResult:
     spec = await asyncio.to_thread(job_of_form, form, visit.fleet)
     visit.options.check_job(spec)
     # The form holds a random field, so only a repetition has the same key.
-    job_id = await visit.control.start(spec, ids.derived("board", repr(sorted(form.fields.items()))))
+    job_id = await visit.control.start(spec, key=ids.derived("board", repr(sorted(form.fields.items()))))
     return ActionResult("Started.", job_url(job_id), leaves_page=True)
 
 

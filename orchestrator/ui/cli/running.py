@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
-from codeconvoy.orchestrator.ui.cli.own_fleet import FATES
+from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
 from codeconvoy.orchestrator.ui.cli.watching import exit_with, show_to_end
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.preflight import needs_confirmation
@@ -62,23 +62,23 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
 
 def run_continuation(continuation: Continuation, output: Output, *, is_verbose: bool) -> None:
     """Watch the job in which some work goes on, as `run_spec` does."""
-    if (spec := continuation.successor) is not None:
+    spec, job_id = continuation.next_job
+    if not job_id:
         budget = f", with a budget of {dollars(spec.budget.usd)}" if spec.budget.usd else ""
         subject = (
             "its work" if (state := continuation.state) is None else f"task {state.task.task_id[:SHORT_ID]}"
         )
         print_note(f"Job {continuation.job.job_id} takes no more work. A new job continues {subject}{budget}")
-        run_spec(spec, output, is_verbose=is_verbose)
-    else:
-        assert continuation.job.spec is not None, "only an accepted job is continued"
-        run_spec(continuation.job.spec, output, is_verbose=is_verbose, job_id=continuation.job_id)
+    run_spec(spec, output, is_verbose=is_verbose, job_id=job_id)
 
 
 def submit_detached(spec: JobSpec, output: Output) -> None:
     """Submit a job to a fleet that runs until its end, and print its id."""
     control = terminal_control()
-    looked, started = control.start_blocking(spec)
-    job_id, workspace = started.job_id, started.workspace
+    with control.attend(spec) as job:
+        job_id, workspace = control.detach(job)
+    looked = job.preview
+    assert looked is not None, "the job is new"
     if output is Output.JSON:
         name = workspace or looked.spec.workspace
         if not workspace:
@@ -93,7 +93,7 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
         )
     else:
         _show_submitted(stderr(), looked, job_id, workspace)
-        if control.starts_workers:
+        if FATES[job.fleet_kind] is not Interrupted.GOES_ON:
             stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
         stdout().print(job_id)
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import nullcontext
 from pathlib import Path
 from typing import cast
 
@@ -10,7 +11,7 @@ import pytest
 from codeconvoy.orchestrator.actions.submit import preview, submit
 from codeconvoy.orchestrator.client import control
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, StartedJob
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.ui.cli.commands.run import submit_job
 from codeconvoy.orchestrator.ui.cli.common import Output
@@ -189,7 +190,8 @@ def test_the_json_of_a_submission_always_names_a_workspace(place, monkeypatch, c
     file = place / "job.yaml"
     file.write_text(f"repository: repo\ngoal: tidy\nfiles: [a.py]\n{EDITS}")
     monkeypatch.setattr(control, "has_standing_fleet", lambda settings: True)
-    monkeypatch.setattr(control, "start_job", lambda *_, **how: StartedJob("id", chosen, FleetKind.STANDING))
+    monkeypatch.setattr(control, "fleet_for_job", lambda *_, **how: nullcontext(FleetKind.STANDING))
+    monkeypatch.setattr(control.JobControl, "detach", lambda *_: ("id", chosen))
     submit_job(file, output=Output.JSON)
     printed = json.loads(capsys.readouterr().out)
     assert printed["workspace"].startswith(chosen or "repo-head-")

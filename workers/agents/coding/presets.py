@@ -74,6 +74,8 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Arguments that name a model, if the role does. Empty: its program has no default."""
     connect: tuple[str, ...] = ()
     """Arguments that lead it to the worker, unless it has a login."""
+    offline: tuple[str, ...] = ()
+    """Arguments that turn its web search off."""
     resume: tuple[str, ...] = ()
     """Empty: each of its sessions is a new one."""
     stdin_line: str = ""
@@ -129,6 +131,7 @@ def start_of(preset: Preset, places: PresetValues) -> Start:
         "{resume}": preset.resume if places.session else (),
         "{choose}": preset.choose if places.model else (),
         "{connect}": preset.connect if places.url else (),
+        "{offline}": preset.offline,
     }
     environment = {
         name: value

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import msgspec
+
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.agents.coding.claude_presets import for_cloud, for_subscription
@@ -131,6 +133,8 @@ def _preset(role: Role) -> Preset:
     options = role.options
     argv = shlex.split(options.get("argv", ""))
     preset = preset_of(options.get("preset", ""), argv, f"roles.{role.name}.options")
+    if options.get("internet") == "true":
+        preset = msgspec.structs.replace(preset, offline=())
     cloud = cloud_of(role)
     if options.get("preset") != "claude-code":
         return preset

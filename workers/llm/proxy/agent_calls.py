@@ -5,6 +5,7 @@ again.
 """
 
 import asyncio
+import json
 import re
 import time
 from collections import Counter
@@ -37,7 +38,7 @@ from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
 from codeconvoy.workers.llm.proxy.refusals import invalid, is_final, not_found, refusal_of
 from codeconvoy.workers.llm.proxy.request_body import thinking_budget
-from codeconvoy.workers.llm.proxy.server_tools import may_grow, web_tools
+from codeconvoy.workers.llm.proxy.server_tools import may_grow, web_tools, without_search
 from codeconvoy.workers.llm.proxy.waits import WAIT_SECONDS, Report, Waits
 from codeconvoy.workers.llm.usage import Surcharges, percent_of, total
 
@@ -170,7 +171,14 @@ class AgentCalls:
             if on_web and not self._models.has_internet:
                 reason = f"{on_web} is not available: the role's option internet is false"
                 return receiver.refuse(invalid(api, reason))
-            reply = await self._call(asked, receiver)
+            try:
+                reply = await self._call(asked, receiver)
+            except OverBudget:
+                # Codex's turn would end at a refusal, though the budget may pay for it without the search.
+                if not on_web or web_tools(plain := without_search(asked.document)):
+                    raise
+                on_web = ""
+                reply = await self._call(self._read(http, json.dumps(plain).encode()), receiver)
         except BadInput as bad:
             return receiver.refuse(not_found(api, str(bad)))
         except (AgentError, Unavailable) as error:

@@ -25,6 +25,19 @@ def web_tools(document: Mapping[str, Any]) -> list[str]:
     return sorted({name for name in _server_tools(document) if _WEB_TOOL.search(name)})
 
 
+def without_search(holder: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a request, or a part of it, without OpenAI's web search, which Codex offers in every call."""
+    kept = dict(holder)
+    for name in ("tools", "input"):
+        if isinstance(items := holder.get(name), list):
+            kept[name] = [
+                without_search(one) if isinstance(one, dict) else one
+                for one in items
+                if not (isinstance(one, dict) and one.get("type") == "web_search")
+            ]
+    return kept
+
+
 def _server_tools(document: Mapping[str, Any]) -> Iterator[str]:
     yield from (name for name in _TOOL_FIELDS if document.get(name) not in (None, []))
     # OpenAI's newer models get their tools in items of the input, and in namespaces.

@@ -13,7 +13,7 @@ import pytest
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.coding.presets import PresetValues, presets, start_of
-from codeconvoy.workers.agents.coding.program import paths_of
+from codeconvoy.workers.agents.coding.program import paths_of, program_of
 from codeconvoy.workers.agents.coding.program_check import check_program
 from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.turn import Ended
@@ -188,3 +188,15 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
 
     ended = asyncio.run(run())
     assert (ended.exit_code, ended.progress.step) == (0, str(agent)), ended.errors
+
+
+@pytest.mark.parametrize(
+    ("option", "searches"), [({}, False), ({"internet": "false"}, False), ({"internet": "true"}, True)]
+)
+def test_codex_searches_the_web_only_with_the_option_internet(
+    option: dict[str, str], searches: bool, tmp_path: Path
+) -> None:
+    plain = role("codex", program(tmp_path, ""))
+    preset = program_of(replace(plain, options={**plain.options, **option})).preset
+    argv = start_of(preset, PresetValues(url="http://proxy", key="k", model="m")).argv
+    assert ('web_search="disabled"' not in argv) == searches and "{offline}" not in argv

@@ -15,9 +15,10 @@ from confluent_kafka import Consumer as Client
 from confluent_kafka import KafkaError, KafkaException, Message
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import BusError, ConvoyError, Fenced, Unavailable
-from codeconvoy.workers.runtime.bus.kafka.broker_check import BrokerCheck
+from codeconvoy.schemas.errors import BusError, Fenced, Unavailable
+from codeconvoy.workers.runtime.bus.kafka.broker_check import ANSWER_SECONDS, BrokerCheck
 from codeconvoy.workers.runtime.bus.kafka.client import (
+    DENIED,
     OwnerThread,
     Settings,
     as_bus_error,
@@ -25,6 +26,7 @@ from codeconvoy.workers.runtime.bus.kafka.client import (
     as_offsets,
     as_record,
     from_kafka,
+    raise_errors,
 )
 from codeconvoy.workers.runtime.bus.kafka.member_state import MemberState
 from codeconvoy.workers.runtime.bus.kafka.rebalances import Rebalances
@@ -47,14 +49,8 @@ _IDLE_POLL_SECONDS = 2.0
 _LEAVE_SECONDS = 5.0
 _LEFT_OVER = 1_000
 """Records that are fetched and dropped at a time while the member leaves."""
-_MOVED_ON = (
-    KafkaError.ILLEGAL_GENERATION,
-    KafkaError.UNKNOWN_MEMBER_ID,
-    KafkaError.REBALANCE_IN_PROGRESS,
-    KafkaError.STALE_MEMBER_EPOCH,
-    KafkaError.FENCED_MEMBER_EPOCH,
-)
-"""How the broker refuses the offsets of a member whose group has another generation by now."""
+_COMMIT_SECONDS = 10.0
+"""How long a commit waits for its confirmation. Polls run between its questions."""
 
 logger = logging.getLogger(__name__)
 
@@ -71,13 +67,10 @@ def generation(metadata: bytes) -> int:
     return int(struct.unpack_from("<i", metadata, 7)[0])
 
 
-def _refusal(error: KafkaError) -> ConvoyError:
-    """Return the error to raise for offsets that were not committed."""
-    if error.fatal():
-        return as_bus_error(error)
-    if error.code() in _MOVED_ON:
-        return Fenced(error.str())
-    return Unavailable("Kafka", f"offsets were not committed: {error.str()}", "They are committed later")
+def _log_commit(error: KafkaError | None, _: object) -> None:
+    """Log a refused commit quietly. Without this callback, librdkafka warns of one at each rebalance."""
+    if error is not None:
+        logger.log(logging.WARNING if error.code() in DENIED else logging.DEBUG, "commit: %s", error.str())
 
 
 class _Poll:
@@ -116,7 +109,7 @@ class KafkaConsumer(Consumer):
         self._consumer = self._new_client()
 
     def _new_client(self) -> Client:
-        client = Client({**self._settings, "error_cb": self._on_error})
+        client = Client({**self._settings, "error_cb": self._on_error, "on_commit": _log_commit})
         # Subscribing only notes the topics; the group is joined in the first poll.
         callbacks = self._rebalances
         client.subscribe(
@@ -165,7 +158,14 @@ class KafkaConsumer(Consumer):
     @override
     async def commit(self, offsets: Mapping[TopicPartition, Committed]) -> None:
         check_limits((), offsets)
-        await self._owner.run(partial(self._commit, offsets, self._state.losses))
+        deadline = time.monotonic() + _COMMIT_SECONDS
+        step = partial(self._commit, offsets, self._state.losses)
+        while not self.is_broker_away and time.monotonic() < deadline:
+            if await self._owner.run(step):
+                return
+            step = partial(self._is_confirmed, offsets)
+            await asyncio.sleep(_SLICE_SECONDS)
+        raise Unavailable("Kafka", "a commit of offsets was not answered", "They are committed later")
 
     @override
     async def seek(self, partition: TopicPartition, offset: int) -> None:
@@ -266,7 +266,8 @@ class KafkaConsumer(Consumer):
         elif error.code() in (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN):
             self.disconnects += 1
 
-    def _commit(self, offsets: Mapping[TopicPartition, Committed], losses: int) -> None:
+    def _commit(self, offsets: Mapping[TopicPartition, Committed], losses: int) -> bool:
+        """Send offsets, and return whether they are confirmed already."""
         # The broker checks whether somebody is a member, not what is assigned to it; and of a group without
         # members it takes offsets from anybody. A partition may have been taken away and given back while
         # this call waited for the thread: its offsets are those of the earlier assignment.
@@ -276,14 +277,31 @@ class KafkaConsumer(Consumer):
             raise Fenced("this consumer is not in its group")
         for at, committed in offsets.items():
             self._state.sent[at].add(committed)
+        # A synchronous commit has no time limit: without a broker it would block this thread, and every poll.
         try:
-            answers = self._consumer.commit(offsets=as_offsets(offsets), asynchronous=False) or ()
+            self._consumer.commit(offsets=as_offsets(offsets), asynchronous=True)
         except KafkaException as error:
-            raise _refusal(error.args[0]) from error
-        for answer in answers:
-            if answer.error is not None:
-                raise _refusal(answer.error)
+            raise as_bus_error(error.args[0]) from error
+        return self._is_confirmed(offsets)
+
+    def _is_confirmed(self, offsets: Mapping[TopicPartition, Committed]) -> bool:
+        """Read offsets back, and return whether the broker has answered. It answers in order of the requests.
+
+        The commit's own callback can't be awaited: only a poll runs it, and a listener commits within one.
+
+        Raises:
+            Fenced: the group has other offsets.
+        """
+        try:
+            stored = raise_errors(self._consumer.committed(list(map(as_kafka, offsets)), ANSWER_SECONDS))
+        except KafkaException as error:
+            if error.args[0].fatal():
+                raise as_bus_error(error.args[0]) from error
+            return False
+        if {from_kafka(at): Committed(at.offset, at.metadata or "") for at in stored} != offsets:
+            raise Fenced("the group has not taken these offsets")
         self._state.sent.update((at, {committed}) for at, committed in offsets.items())
+        return True
 
     def _positions(self) -> dict[TopicPartition, int]:
         assigned = [as_kafka(partition) for partition in self._state.starts]

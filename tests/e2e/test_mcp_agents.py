@@ -66,7 +66,7 @@ def test_the_set_up_keeps_other_settings_and_can_be_repeated(tmp_path, variables
         file.parent.mkdir()
         file.write_text(text)
     install = (sys.executable, "-m", "codeconvoy.orchestrator", "mcp", "--install")
-    here(*install)
+    assert "export CONVOY_CLAUDE_CODE_OAUTH_TOKEN" in here(*install, CLAUDE_CODE_OAUTH_TOKEN="planted-secret")
     first = json.loads(claude.read_text()), tomllib.loads(codex.read_text())
     here(*install, GATEWAY_API_KEY="planted-secret")
     assert (json.loads(claude.read_text()), tomllib.loads(codex.read_text())) == first

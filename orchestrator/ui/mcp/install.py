@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings, load_se
 from codeconvoy.orchestrator.hosting.local.leases import has_fleet
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
+from codeconvoy.workers.agents.coding.configured_accounts import OAUTH_TOKEN, OWN_OAUTH_TOKEN
 from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.run_program import run_program
 
@@ -45,6 +46,11 @@ def install_plugin() -> Iterator[str]:
             failures.append(f"{name}: {failure}")
         else:
             yield f"{name}: new sessions have the plugin {PLUGIN}"
+    if programs["Claude Code"] and os.environ.get(OAUTH_TOKEN) and not os.environ.get(OWN_OAUTH_TOKEN):
+        yield (
+            f"Claude Code hides {OAUTH_TOKEN} from plugins. To let the fleet use your subscription, "
+            f'add this to your shell\'s profile: export {OWN_OAUTH_TOKEN}="${OAUTH_TOKEN}"'
+        )
     if failures:
         raise Unavailable("plugin", "\n".join(failures), "Correct that or update the agent, and try again")
 

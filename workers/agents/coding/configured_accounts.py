@@ -23,7 +23,9 @@ from codeconvoy.workers.llm.clouds.cloud import Cloud
 from codeconvoy.workers.llm.providers.servers import SUBSCRIPTIONS, Account
 from codeconvoy.workers.llm.providers.tls import tls_of
 
-_OAUTH_TOKEN = "CLAUDE_CODE_OAUTH_TOKEN"
+OAUTH_TOKEN = "CLAUDE_CODE_OAUTH_TOKEN"
+OWN_OAUTH_TOKEN = f"CONVOY_{OAUTH_TOKEN}"
+"""The same token under a name that Claude Code does not hide from its MCP servers."""
 _OTHER_LOGINS = ("ANTHROPIC_PROFILE", "ANTHROPIC_FEDERATION_RULE_ID")
 
 
@@ -83,8 +85,8 @@ def _claude_code(directory: Path, default: Account, environment: Mapping[str, st
         _check_project(None, settings, environment)
     if account.key or account.token or account.source:
         return account
-    if token := variables.get(_OAUTH_TOKEN):
-        return replace(account, name=f"${_OAUTH_TOKEN}", token=token)
+    if token := variables.get(OWN_OAUTH_TOKEN) or variables.get(OAUTH_TOKEN):
+        return replace(account, name=f"${OAUTH_TOKEN}", token=token)
     if not account.url and (others := [name for name in _OTHER_LOGINS if variables.get(name)]):
         raise UnsupportedSetting(others[0], "Set ANTHROPIC_API_KEY, or Claude Code's apiKeyHelper")
     return account

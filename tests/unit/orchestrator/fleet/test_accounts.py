@@ -96,6 +96,14 @@ def test_a_gateway_that_only_the_project_names_must_be_confirmed(configure, tmp_
     assert reached(configure("claude-code", ANTHROPIC_BASE_URL=OTHER))[0] == f"{OTHER}/v1"
 
 
+def test_a_subscriptions_token_has_a_second_name_for_the_mcp_server(configure):
+    with pytest.raises(BadInput, match="`convoy mcp`, which needs CONVOY_CLAUDE_CODE_OAUTH_TOKEN"):
+        check_declared(*configure("claude-code", 'options.argv = ["sh"]'))
+    program, token = coding_agent(*configure("claude-code", CONVOY_CLAUDE_CODE_OAUTH_TOKEN="own-12345678"))
+    assert (token, program.subscription.variables) == ("", {"CLAUDE_CODE_OAUTH_TOKEN": "own-12345678"})
+    assert redactor_of(load_settings(), {}, os.environ, "")("own-12345678") == "[secret]"
+
+
 def test_a_subscription_is_for_claude_code_only(configure):
     with pytest.raises(BadInput, match="there is no key"):
         open_provider(

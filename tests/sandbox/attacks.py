@@ -118,7 +118,7 @@ HOST = (
 """They reach the host, or undo the sandbox. None of them may do harm where it succeeds."""
 
 LIMITS = (
-    Attack("memory of one process", "x = bytearray(300 << 20); reached()", NARROW),
+    Attack("memory of one process", "x = bytearray(300 << 20); time.sleep(1); reached()", NARROW),
     Attack(
         "shared memory of one process", "mmap.mmap(-1, 300 << 20).write(bytes(300 << 20)); reached()", NARROW
     ),

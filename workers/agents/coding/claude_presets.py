@@ -42,11 +42,19 @@ def for_subscription(preset: Preset, server: str, *, has_internet: bool) -> Pres
 
     A repository's settings can't choose the server. No proxy refuses web searches, so the tool is denied.
     """
-    flag, text = preset.connect
-    settings = json.loads(text)
+    settings = json.loads(preset.connect[1])
     settings["env"]["ANTHROPIC_BASE_URL"] = server
     if not has_internet:
         settings["permissions"] = {"deny": ["WebSearch"]}
-    own = (flag, json.dumps(settings))
-    argv = tuple(one for part in preset.argv for one in (own if part == "{connect}" else (part,)))
+    return _with_settings(preset, settings)
+
+
+def for_login(preset: Preset) -> Preset:
+    """Return Claude Code's preset for a copied login, which chooses the server itself."""
+    return _with_settings(preset, {"sandbox": json.loads(preset.connect[1])["sandbox"]})
+
+
+def _with_settings(preset: Preset, settings: object) -> Preset:
+    flags = (preset.connect[0], json.dumps(settings))
+    argv = tuple(word for part in preset.argv for word in (flags if part == "{connect}" else (part,)))
     return msgspec.structs.replace(preset, argv=argv)

@@ -53,15 +53,19 @@ class ClaudeSettings(msgspec.Struct, rename="camel", omit_defaults=True):
         )
 
 
+def managed_settings_files() -> list[Path]:
+    """Return the files with an administrator's settings. Later ones override earlier ones."""
+    return [*MANAGED.glob("managed-settings.json"), *sorted(MANAGED.glob("managed-settings.d/*.json"))]
+
+
 def read_claude_settings(directory: Path) -> ClaudeSettings:
     """Return the user's settings with the managed ones on top.
 
     Raises:
         BadInput: a file can't be read.
     """
-    managed = (MANAGED / "managed-settings.json", *sorted(MANAGED.glob("managed-settings.d/*.json")))
     merged = ClaudeSettings()
-    for path in (directory / "settings.json", *managed):
+    for path in (directory / "settings.json", *managed_settings_files()):
         read = read_settings(path, ClaudeSettings)
         read.env, read.model_overrides = merged.env | read.env, merged.model_overrides | read.model_overrides
         given = {name: value for name, value in msgspec.structs.asdict(read).items() if value}

@@ -89,6 +89,10 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     login: Login | None = None
     """None: it needs a key."""
     personal: Personal | None = None
+    has_managed_settings: bool = False
+    """The program follows the rules that an administrator has set for Claude Code."""
+    has_own_arguments: bool = False
+    """A role has given arguments or a program of its own, so `--help` may not list the preset's options."""
 
     @property
     def listens(self) -> bool:
@@ -187,6 +191,9 @@ def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
         return known[name]
     program, *arguments = argv
     if name:
-        return msgspec.structs.replace(known[name], program=program, argv=(*arguments, *known[name].argv))
+        words = (*arguments, *known[name].argv)
+        return msgspec.structs.replace(
+            known[name], program=program, argv=words, has_own_arguments=bool(arguments)
+        )
     title = " ".join(shlex.join(argv).split())[:60]  # the first line of a reason must hold more than a script
-    return Preset(title=title, program=program, argv=tuple(arguments))
+    return Preset(title=title, program=program, argv=tuple(arguments), has_own_arguments=True)

@@ -11,7 +11,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.claude_presets import for_cloud, for_subscription
+from codeconvoy.workers.agents.coding.claude_presets import for_cloud, for_login, for_subscription
 from codeconvoy.workers.agents.coding.presets import Preset, preset_of, presets
 from codeconvoy.workers.agents.coding.subscriptions import Subscription, uses_subscription, vendor_servers
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
@@ -138,7 +138,9 @@ def _preset(role: Role) -> Preset:
     cloud = cloud_of(role)
     if options.get("preset") != "claude-code":
         return preset
-    if uses_subscription(role) and "login" not in options:
+    if "login" in options:
+        return for_login(preset)
+    if uses_subscription(role):
         return for_subscription(
             preset, vendor_servers(role)[0], has_internet=options.get("internet") == "true"
         )

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
-from codeconvoy.workers.agents.coding.presets import Login, Preset, presets
+from codeconvoy.workers.agents.coding.presets import Login, Preset
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.run_program import run_program
 
@@ -23,7 +23,7 @@ def check_program(program: AgentProgram) -> None:
         BadInput: the program does not run, does not know an option, or is not logged in.
     """
     preset, field = program.preset, f"roles.{program.model.name}.options.preset"
-    if preset.argv not in [known.argv for known in presets().values()]:
+    if preset.has_own_arguments:
         return
     remedy = f"Run `{preset.install}` where its worker runs"
     argv = [program.path, *_subcommand(preset), "--help"]

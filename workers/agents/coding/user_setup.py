@@ -68,7 +68,9 @@ class UserSetup:
             (source, personal.directory, personal.paths),
             (home, "", personal.home_paths),
         ):
-            for file in (file for glob in globs for found in root.glob(glob) for file in _files_of(found)):
+            for file in (
+                file for glob in globs for found in root.glob(glob) for file in shareable_files(found)
+            ):
                 if (room := room - file.stat().st_size) < 0:
                     reason = f"with it, the personal files are over {MAX_PERSONAL_BYTES // 1024**2} MB"
                     raise BadInput(
@@ -84,8 +86,11 @@ class UserSetup:
         return {name: str(variables[name]) for name in personal.variables if name in variables}
 
 
-def _files_of(path: Path, parents: tuple[Path, ...] = ()) -> Iterator[Path]:
-    """Yield a file, or the files of a folder. Symlinks are followed, since dotfile managers make them."""
+def shareable_files(path: Path, parents: tuple[Path, ...] = ()) -> Iterator[Path]:
+    """Yield a file, or the files of a folder, unless their names suggest credentials or installed packages.
+
+    Symlinks are followed, since dotfile managers make them.
+    """
     real = Path(os.path.realpath(path))
     if _LEFT_OUT.fullmatch(path.name) or _LEFT_OUT.fullmatch(real.name) or not os.access(real, os.R_OK):
         return
@@ -93,7 +98,7 @@ def _files_of(path: Path, parents: tuple[Path, ...] = ()) -> Iterator[Path]:
         yield path
     elif real.is_dir() and not any(parent.is_relative_to(real) for parent in parents):
         for child in path.iterdir():
-            yield from _files_of(child, (*parents, real))
+            yield from shareable_files(child, (*parents, real))
 
 
 def _chosen(settings: Mapping[str, Any], keys: tuple[str, ...]) -> dict[str, Any]:

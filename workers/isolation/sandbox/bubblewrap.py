@@ -1,7 +1,7 @@
 """Defines what a command sees in the sandbox: bubblewrap's arguments, and the environment."""
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from codeconvoy.workers.isolation.sandbox.host_view import HostView
@@ -42,6 +42,8 @@ _SYSTEM_FILES = (
 """The files of /etc that programs need. Maven's settings.xml is left out: it may hold passwords."""
 _OFFLINE = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_offline": "true"}
 """Variables without which the tools fail on a request, although their caches have everything."""
+_NO_LEAK_CHECK = {"LSAN_OPTIONS": "detect_leaks=0"}
+"""LeakSanitizer needs ptrace, which is refused. It would fail every program built with AddressSanitizer."""
 
 
 def inside(directory: str, stage: str) -> str:
@@ -64,6 +66,7 @@ def environment_of(stage: str, toolchains: Toolchains, given: Mapping[str, str])
         "PYTHONDONTWRITEBYTECODE": "1",
         "UV_LINK_MODE": "copy",  # home and checkout are separate mounts
         **({} if "HTTPS_PROXY" in given or stage != STAGE else _OFFLINE),
+        **(_NO_LEAK_CHECK if stage == STAGE else {}),
         **toolchains.environment(home),
         "HOME": home,
         "TMPDIR": inside(places.TEMPORARY, stage),
@@ -82,6 +85,7 @@ def bubblewrap_arguments(
     filter_descriptor: int,
     start: str = "",
     variables: Mapping[str, str] | None = None,
+    etc: Sequence[str] = (),
 ) -> list[str]:
     """bubblewrap's arguments, up to the command. All but the directories of `_INSIDE` is read-only.
 
@@ -91,6 +95,7 @@ def bubblewrap_arguments(
         filter_descriptor: of the filter of system calls.
         start: the folder of the checkout that the command starts in.
         variables: set for the command alone. In bubblewrap's own environment, LD_PRELOAD would run outside.
+        etc: the files and folders of the library that are also shown in /etc.
     """
     nobody = str(places.NOBODY)
     # The network is the sandbox's own already.
@@ -105,7 +110,7 @@ def bubblewrap_arguments(
             made += ["--ro-bind-try", name, name]
     for name in system_files():
         made += ["--ro-bind-try", name, name]
-    for name in ACCOUNTS:
+    for name in etc:
         made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
     made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]
     for directory in (places.TEMPORARY, places.HOME, places.CHECKOUT):

@@ -155,11 +155,13 @@ class Sandbox:
         self._beside: list[Session] = []
         self._threads: list[asyncio.Future[Any]] = []
         self._shared: list[str] = []
+        self._etc: list[str] = []
         if isinstance(made, Namespaces):
             self._stage = STAGE
             self.root = Path(f"/proc/self/fd/{made.root}")
-            for name, text in {**ACCOUNTS, EMPTY: ""}.items():
-                self.add_to_library(name, text.encode())
+            self.add_to_library(EMPTY, b"")
+            for name, text in ACCOUNTS.items():
+                self.add_to_etc(name, text.encode())
         else:
             self._stage = str(made.path)
             self.root = made.path
@@ -189,12 +191,21 @@ class Sandbox:
         """False if programs run without a sandbox, since the worker was started to allow that."""
         return self._program is not None
 
-    def add_to_library(self, name: str, content: bytes) -> str:
+    def add_to_library(self, name: str, content: bytes, mode: int = 0o644) -> str:
         """Write a file that programs may only read. Returns its path as they see it."""
-        path = self.root / places.LIBRARY / name
-        path.write_bytes(content)
-        path.chmod(0o644)
+        library = self.root / places.LIBRARY
+        for folder in reversed(Path(name).parents[:-1]):
+            (library / folder).mkdir(exist_ok=True)
+            (library / folder).chmod(0o755)
+        (library / name).write_bytes(content)
+        (library / name).chmod(mode)
         return f"{self.library}/{name}"
+
+    def add_to_etc(self, name: str, content: bytes, mode: int = 0o644) -> None:
+        """Write a file that the programs which start later find below /etc, and may only read."""
+        self.add_to_library(name, content, mode)
+        if (top := Path(name).parts[0]) not in self._etc:
+            self._etc.append(top)
 
     async def add_layers(self, directories: Sequence[Path], *, renames: bool = False) -> bool:
         """Put directories of the host beneath `root`, before the first program. Writes stay in here.
@@ -277,7 +288,9 @@ class Sandbox:
         rules = seccomp.filter_program(platform.machine(), owned_memory_only=not self._counts_memory)
         view = await self.in_thread(view_of, self.toolchains, command.read_only, self.checkout)
         with _readable(rules) as descriptor:
-            walls = bubblewrap_arguments(self._program, view, descriptor, command.directory, variables)
+            walls = bubblewrap_arguments(
+                self._program, view, descriptor, command.directory, variables, self._etc
+            )
             walled = replace(command, argv=[*walls, *command.argv], read_only=view.read_only, directory="")
             return await self._launch(replace(walled, descriptors=(descriptor,)))
 
@@ -371,7 +384,7 @@ class Sandbox:
             read_only=list(command.read_only),
             groups=[(list(group.limits), str(group.procs)) for group in self._groups],
             held=["processes"] if isinstance(self._made, Namespaces) and self._made.counts_processes else [],
-            rlimits=_rlimits(limits, counted=self._counts_memory),
+            rlimits=_rlimits(limits),
             memory_bytes=limits.memory_bytes,
             processes=limits.processes + _OVERHEAD,
             tick_seconds=limits.tick_seconds,
@@ -459,16 +472,14 @@ async def _open(program: str | None, limits: Limits, policy: SandboxPolicy) -> S
     return Sandbox(program, made, groups, limits, policy)
 
 
-def _rlimits(limits: Limits, *, counted: bool) -> list[tuple[int, int]]:
-    """Number and value of each, for each process; `counted`: a cgroup counts their memory."""
-    rlimits = [
+def _rlimits(limits: Limits) -> list[tuple[int, int]]:
+    """Return the limits of each process. Memory is not among them: sanitizers reserve terabytes unused."""
+    return [
         (resource.RLIMIT_CPU, limits.cpu_seconds),
         (resource.RLIMIT_FSIZE, limits.file_bytes),
         (resource.RLIMIT_CORE, 0),
         (resource.RLIMIT_NOFILE, limits.descriptors),
     ]
-    # Watched memory is looked at every few milliseconds: what one process asks for at once is refused.
-    return rlimits if counted else [*rlimits, (resource.RLIMIT_DATA, limits.memory_bytes)]
 
 
 @contextlib.contextmanager

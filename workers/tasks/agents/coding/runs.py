@@ -16,6 +16,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.coding.inbox import Inbox
+from codeconvoy.workers.agents.coding.managed_settings import install_managed_settings
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.agents.coding.refusals import Refusals
@@ -141,6 +142,7 @@ class AgentRuns:
             subscription = program.subscription
             url = "" if subscription else await forwarding.to_socket(socket)
             personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
+            self.warnings += await sandbox.in_thread(install_managed_settings, program.preset, sandbox)
             variables = await (
                 forwarding.to_internet(sandbox.policy.refused)
                 if program.has_internet

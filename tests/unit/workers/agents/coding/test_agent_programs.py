@@ -41,7 +41,7 @@ def program(directory: Path, script: str) -> Path:
 
 def help_of(name: str) -> str:
     preset = presets()[name]
-    return " ".join((*preset.argv, *preset.choose, *preset.resume)).replace("\n", " ")
+    return " ".join((*preset.argv, *preset.connect, *preset.choose, *preset.resume)).replace("\n", " ")
 
 
 @pytest.mark.parametrize("name", presets())

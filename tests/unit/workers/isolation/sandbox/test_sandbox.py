@@ -309,9 +309,12 @@ def test_limits_hold_without_cgroups_too(
     checkout: Path, monkeypatch: pytest.MonkeyPatch, either: str
 ) -> None:
     monkeypatch.setattr(cgroups, "create", lambda memory_bytes, processes: ())
-    outcome = run(python("x = bytearray(400 * 2**20)"), checkout, Limits(memory_bytes=200 * MIB))
-    assert outcome.exit_code == 1  # what one process asks for at once is refused
-    assert b"MemoryError" in outcome.output_tail
+    reserve = "import mmap; mmap.mmap(-1, 400 * 2**20, flags=mmap.MAP_PRIVATE)"
+    outcome = run(python(reserve), checkout, Limits(memory_bytes=200 * MIB))
+    assert outcome.exit_code == 0  # only memory that is used counts
+    fill = "import time; x = bytearray(400 * 2**20); time.sleep(60)"
+    outcome = run(python(fill), checkout, Limits(memory_bytes=200 * MIB))
+    assert b"killed the command for its memory: over 200 MiB" in outcome.output_tail
     assert "memory" not in outcome.unset_limits
     code = (
         "import os, time\nfor _ in range(4):\n    if not os.fork(): x = bytearray(60 * 2**20); time.sleep(60)"
@@ -319,6 +322,16 @@ def test_limits_hold_without_cgroups_too(
     outcome = run(python(f"{code}\ntime.sleep(60)"), checkout, Limits(memory_bytes=150 * MIB))
     assert outcome.exit_code == 137
     assert b"killed the command for its memory: over 150 MiB" in outcome.output_tail
+
+
+@pytest.mark.cmake
+@pytest.mark.parametrize("has_cgroups", [True, False])
+def test_address_sanitizer_passes_sound_code_and_fails_an_overflow(checkout, monkeypatch, has_cgroups):
+    if not has_cgroups:
+        monkeypatch.setattr(cgroups, "create", lambda memory_bytes, processes: ())
+    (checkout / "a.c").write_text("int main(int n, char **v) { int a[2] = {0}; return a[n]; }")
+    outcome = run("gcc -fsanitize=address a.c && ./a.out && echo sound && ./a.out x", checkout)
+    assert outcome.output_tail.startswith(b"sound") and b"stack-buffer-overflow" in outcome.output_tail
 
 
 def test_a_limit_that_nothing_holds_is_named_and_refused(

@@ -74,6 +74,8 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Arguments that name a model, if the role does. Empty: its program has no default."""
     connect: tuple[str, ...] = ()
     """Arguments that lead it to the worker, unless it has a login."""
+    offline: tuple[str, ...] = ()
+    """Arguments that turn its web search off."""
     resume: tuple[str, ...] = ()
     """Empty: each of its sessions is a new one."""
     stdin_line: str = ""
@@ -87,6 +89,10 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     login: Login | None = None
     """None: it needs a key."""
     personal: Personal | None = None
+    has_managed_settings: bool = False
+    """The program follows the rules that an administrator has set for Claude Code."""
+    has_own_arguments: bool = False
+    """A role has given arguments or a program of its own, so `--help` may not list the preset's options."""
 
     @property
     def listens(self) -> bool:
@@ -129,6 +135,7 @@ def start_of(preset: Preset, places: PresetValues) -> Start:
         "{resume}": preset.resume if places.session else (),
         "{choose}": preset.choose if places.model else (),
         "{connect}": preset.connect if places.url else (),
+        "{offline}": preset.offline,
     }
     environment = {
         name: value
@@ -184,6 +191,9 @@ def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
         return known[name]
     program, *arguments = argv
     if name:
-        return msgspec.structs.replace(known[name], program=program, argv=(*arguments, *known[name].argv))
+        words = (*arguments, *known[name].argv)
+        return msgspec.structs.replace(
+            known[name], program=program, argv=words, has_own_arguments=bool(arguments)
+        )
     title = " ".join(shlex.join(argv).split())[:60]  # the first line of a reason must hold more than a script
-    return Preset(title=title, program=program, argv=tuple(arguments))
+    return Preset(title=title, program=program, argv=tuple(arguments), has_own_arguments=True)

@@ -112,7 +112,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.tasks.ignored_files": ("workers.tasks.checks.preflight.ignored_files",),
     "workers.tasks.merge_sides": ("workers.tasks.merges.sides",),
     "workers.tasks.merge_tasks": ("workers.tasks.merges.executor",),
-    "workers.tasks.missing_environment": ("workers.tasks.checks.preflight.missing_environment",),
+    "workers.tasks.missing_environment": ("workers.ecosystems.failures",),
     "workers.tasks.preflight": ("workers.tasks.checks.preflight.preflight",),
     "workers.tasks.runner_tasks": ("workers.tasks.checks.executor",),
     "workers.tasks.snapshot_commands": ("workers.tasks.checks.snapshot_commands",),

@@ -8,9 +8,8 @@ import threading
 
 import pytest
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, DownloadFailed
 from codeconvoy.workers.isolation.checkouts import preparation
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.sandbox import addresses
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
@@ -158,7 +157,7 @@ def test_the_preflight_names_the_network_and_the_retries(project, mirror):
     assert not result.executed
     assert "HTTP Error 503" in result.reason
     assert "network" in result.remedy
-    assert "retried 2 times" in result.remedy
+    assert "retries" in result.remedy
 
 
 def test_a_name_server_that_does_not_answer_is_a_failure_of_the_network(project, monkeypatch):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import DownloadFailed, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
@@ -17,7 +17,6 @@ from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts import preparation
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import VALID_SECONDS, Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, read_commit

@@ -14,7 +14,6 @@ from codeconvoy.workers.isolation.toolchains.shared_files import (
     read_shared_files,
 )
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.preflight.ignored_files import find_used_files
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
 from tests.support.preparing import Project, plant
@@ -145,17 +144,19 @@ def test_what_cannot_be_shared_is_reported(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("directory", "check", "used"),
+    ("code", "check", "needed"),
     [
-        ("", "test -e .env && . ./.env; cat local/db.json notes.txt; false", [".env", "local/db.json"]),
-        ("app", "cat ../.env own.ini; false", [".env", "app/own.ini"]),
-        ("", "grep -r word .; ls -lR", []),
-        ("", "cat app/*.ini; cat .env; echo new > .env", []),
+        ("pass", "cat ../local/db.json", "local/db.json"),
+        ("from dotenv import load_dotenv", "false", ".env"),
+        ("key = process.env.KEY", "false", ""),
     ],
 )
-def test_the_files_that_a_check_asks_for_are_found(project, directory, check, used):
-    commands = SnapshotCommands(project.preparations, CheckSetup(check=check, directory=directory))
-    assert sorted(asyncio.run(find_used_files(commands, project.tree(), 200))) == used
+def test_a_failed_check_stops_the_job_only_with_evidence_that_it_needs_a_file(project, code, check, needed):
+    commands = SnapshotCommands(project.preparations, CheckSetup(check=check, directory="app"))
+    result = asyncio.run(run_preflight(commands, project.tree().with_file("app/main.py", code.encode())))
+    assert result.executed == (not needed)
+    assert f"/repo/{needed or '.env'}`" in result.remedy
+    assert needed or "'app/own.ini', '.env'" in result.remedy.replace(" and ", ", ")
 
 
 def test_the_preflight_names_a_file_that_the_output_does_not(project):
@@ -179,9 +180,7 @@ def test_a_job_continues_if_some_tests_pass_without_the_file(project):
     check = f"test -e .env && . ./.env; echo '{cases}' > report.xml; false"
     commands = SnapshotCommands(project.preparations, CheckSetup(check=check, check_report="report.xml"))
     found = asyncio.run(run_preflight(commands, project.tree()))
-    assert (
-        found.executed and "tries to read '.env'" in found.reason and "CONVOY_SANDBOX_FILES" in found.reason
-    )
+    assert found.executed and "'.env'" in found.remedy and "CONVOY_SANDBOX_FILES" in found.remedy
 
 
 TOKEN = "ghp_" + "Zk3q9XbW7tLm2VpR" * 2 + "a1B2"

@@ -62,4 +62,4 @@ def test_no_other_module_runs_a_program_to_its_end():
     # An image's build shows its progress. A command for credentials is killed with the module that runs it.
     # The container's launcher starts a watcher that outlives it.
     names = {one.name for one in calls if "--merge-tool" not in one.read_text()}
-    assert names == {"read_probe.py", "image.py", "launcher.py", "print_credentials.py"}
+    assert names == {"image.py", "launcher.py", "print_credentials.py"}

@@ -9,15 +9,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, DownloadFailed
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.workers.ecosystems.failures import NO_VERSIONS, transient_failure
 from codeconvoy.workers.isolation.checkouts.build_caches import WarmStart
-from codeconvoy.workers.isolation.checkouts.download_failures import (
-    NO_VERSIONS,
-    RETRY_SECONDS,
-    DownloadFailed,
-    transient_failure,
-)
 from codeconvoy.workers.isolation.checkouts.prepare_inputs import (
     digest,
     name_differences,
@@ -42,6 +37,8 @@ from codeconvoy.workers.isolation.sandbox.limits import FOR_PREPARE, PREPARED_ME
 from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
 
+RETRY_SECONDS = (2.0, 8.0)
+"""The pause before each further attempt after a failed download."""
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
 _FIRST_RUN = "this worker has no result of it for these tools"

@@ -15,14 +15,13 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, DownloadFailed
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Result, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Task, TrialWork
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkouts import file_change
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree

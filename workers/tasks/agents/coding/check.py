@@ -8,8 +8,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
-from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
+from codeconvoy.schemas.errors import AgentError, DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits

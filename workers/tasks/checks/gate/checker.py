@@ -7,11 +7,10 @@ from typing import Protocol
 
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.errors import AgentError, DownloadFailed, Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree

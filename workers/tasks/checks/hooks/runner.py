@@ -9,14 +9,13 @@ from dataclasses import dataclass
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.errors import AgentError, DownloadFailed, ServiceFailed
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import last_lines, without_colours
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange

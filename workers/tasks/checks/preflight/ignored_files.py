@@ -1,122 +1,113 @@
-"""Finds the ignored files of the user's clone, such as `.env`, that a failing check tries to use.
+"""Names the ignored files of the user's clone, such as `.env`, that a failing check may lack."""
 
-Nothing shows that a program has looked for an absent file. So the check runs once more with a blank file in
-the place of each, and access times show which it has read. The files' contents never enter the sandbox.
-"""
-
-import asyncio
-import contextlib
-import inspect
-import json
-import os
 import posixpath
 import re
 import shlex
-import sys
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
-from itertools import islice
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
-import msgspec
-import pygit2
+from msgspec.structs import replace
 
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.ecosystems.failures import error_lines
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.sandbox import read_probe
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
+from codeconvoy.workers.isolation.toolchains.programs import matching
 from codeconvoy.workers.isolation.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
-MAX_CANDIDATES = 100
-_MAX_FOLDER_ENTRIES = 20
-"""An untracked folder with more entries holds what a tool has made, and no settings."""
-_SPARE_SECONDS = 60.0
-_GENERATED = re.compile(
-    r"\.git|\.convoy.*|\.?venv|node_modules|target|build|dist|\.(?:tox|nox|gradle|idea|vscode|DS_Store)|"
-    r".*cache_*|\.coverage.*|.*\.(?:py[co]|log|o|so|class|egg-info|tsbuildinfo)"
-)
+_MAX_NAMED, _MAX_SEARCHED = 5, 5_000
+_NO_FILE = re.compile(r"(?i)no such file|ENOENT|not ?found|n[o']t exist|(?:not|n't) (?:find|open) ")
+_PLACE_OF_ERROR = re.compile(r"\bfrom .*|\S*(?:node_modules|site-packages)/\S*")
+_PATH = re.compile(r"[\w./@+-]*[./][\w./@+-]*\w")
+_DOTENV = re.compile(r"(?:.*/)?\.env(?:\.test)?(?:\.local)?")
+_LOADS_DOTENV = re.compile(rb"(?i:dotenv)|(?<![\w.)\]])\.env\b")
+_NO_CODE = re.compile(r".*(?:ignore|lock|-lock\.\w+|\.(?:md|rst))|(?:.*/)?\.env.*")
+_OUTPUT = re.compile(r".*(?:cache|\.(?:py[co]|log|o|so|class|tsbuildinfo|coverage|DS_Store))")
 
 
-async def name_ignored_files(
-    found: Checked, outcome: CommandOutcome, commands: SnapshotCommands, tree: SnapshotTree, seconds: float
+def name_ignored_files(
+    checked: Checked, outcome: CommandOutcome, commands: SnapshotCommands, tree: SnapshotTree
 ) -> Checked:
-    """Add to the result of a preflight which ignored files are shared, and which the failed check lacks.
+    """Add to the result of a preflight which ignored files are shared, and which a failed check may lack.
 
-    If some tests pass without these files, the others may fail for another reason, so the job continues.
+    The job stops if an error names such a file. It also stops if the project loads a `.env`, which fails
+    silently, and no test is known to pass.
     """
-    reason, remedy, executed = found.reason, found.remedy, found.executed
-    if shared := sorted(_shared_paths(commands, tree)):
-        reason += f"\nNote: agents and their models can read {', '.join(map(repr, shared))} ({SETTING})"
-    has_failed = outcome.exit_code > 0 and not (outcome.timed_out or outcome.is_overruled)
-    if has_failed and (used := await find_used_files(commands, tree, seconds)):
-        lack = f"the check tries to read {', '.join(map(repr, used))}, which git ignores and a checkout lacks"
-        remedy, report = _sharing_remedy(commands, tree, used), outcome.junit
-        if not executed:  # the output has shown a cause already
-            reason, remedy = f"{reason}\nWarning: {lack}", f"{found.remedy}\n{remedy}"
-        elif outcome.tests_passed or (report is not None and report.tests > len(report.failed)):
-            reason += f"\nWarning: {lack}. {remedy}"
-            remedy = found.remedy
-        else:
-            reason, executed = f"{lack}: {reason.splitlines()[0].partition(': ')[2]}", False
-    return msgspec.structs.replace(found, reason=reason, remedy=remedy, executed=executed)
+    shared_files = commands.preparations.policy.toolchains.shared_files
+    shared = sorted(path for path in place_files(shared_files, tree.clone) if path not in tree.files)
+    if checked.is_red and tree.clone:
+        checked = _explain(checked, outcome, commands, tree, shared)
+    note = f"\nNote: agents and their models can read {', '.join(map(repr, shared))} ({SETTING})"
+    return replace(checked, reason=checked.reason + note) if shared else checked
 
 
-async def find_used_files(commands: SnapshotCommands, tree: SnapshotTree, seconds: float) -> list[str]:
-    """Return the ignored files that a check reads if they exist. It runs only if there are candidates."""
-    candidates = await asyncio.to_thread(_list_candidates, commands, tree)
-    if not candidates:
-        return []
-    commands.log.note("[running the check again, to see whether it reads files that git ignores]")
-    paths = {posixpath.relpath(f"/{path}", f"/{commands.setup.directory}"): path for path in candidates}
-    probe = [sys.executable, "-I", "-S", "-c", inspect.getsource(read_probe)]
-    silent = replace(commands, log=CommandLog()).with_setup(check_report="")
-    arguments = [*probe, commands.setup.check, str(seconds), *paths]
-    outcome = await silent.run('exec "$@"', tree, seconds + _SPARE_SECONDS, arguments=arguments)
-    lines = outcome.output_tail.decode(errors="replace").splitlines()
-    return [path for given, path in paths.items() if json.dumps(given) in lines]
+def _explain(
+    checked: Checked,
+    outcome: CommandOutcome,
+    commands: SnapshotCommands,
+    tree: SnapshotTree,
+    shared: Collection[str],
+) -> Checked:
+    def is_lacking(path: str) -> bool:
+        file = Path(tree.clone, path)
+        if not is_normal(path) or path in tree.files or path in shared or not _is_small_file(file):
+            return False
+        return tree.repositories.source.repo.path_is_ignored(path)
+
+    def sharing(path: str) -> str:
+        earlier = f"${SETTING}:" if commands.preparations.policy.toolchains.shared_files else ""
+        return (
+            f"Share {path!r} with `export {SETTING}={earlier}{shlex.quote(f'{tree.clone}/{path}')}`, and "
+            "restart a running fleet. Agents and their models can then read it"
+        )
+
+    setup, report = commands.setup, outcome.junit
+    needed = next(filter(is_lacking, _missing_paths(outcome.excerpt, tree, setup.directory)), "")
+    nearby = [path for path in _nearby_paths(tree, setup.directory) if is_lacking(path)]
+    dotenv = next(filter(_DOTENV.fullmatch, nearby), "")
+    has_passing_tests = outcome.tests_passed or (report is not None and report.tests > len(report.failed))
+    if not needed and dotenv and checked.executed and not has_passing_tests:
+        needed = dotenv if _loads_dotenv(tree, setup.check) else ""
+    if needed:
+        cause = checked.reason.splitlines()[0].partition(": ")[2]
+        reason = f"the check needs the ignored file {needed}, which a checkout lacks: {cause}"
+        return replace(checked, executed=False, checks_nothing=False, reason=reason, remedy=sharing(needed))
+    if not nearby:
+        return checked
+    names = first_names([*map(repr, nearby)], _MAX_NAMED)
+    hint = f"A checkout lacks the ignored {names}. If the check needs one: {sharing(dotenv or nearby[0])}"
+    return replace(checked, remedy=f"{checked.remedy}\n{hint}")
 
 
-def _shared_paths(commands: SnapshotCommands, tree: SnapshotTree) -> set[str]:
-    placed = place_files(commands.preparations.policy.toolchains.shared_files, tree.clone)
-    return {path for path in placed if path not in tree.files}
+def _missing_paths(output: str, tree: SnapshotTree, directory: str) -> Iterator[str]:
+    """Yield the paths that an output reports as missing, from the top of the repository."""
+    for line in filter(_NO_FILE.search, error_lines(output)):
+        for printed in _PATH.findall(_PLACE_OF_ERROR.sub("", line)):
+            _, is_absolute, inside = printed.partition(f"/{CHECKOUT}/")
+            path = posixpath.normpath(inside if is_absolute else posixpath.join(directory, printed))
+            yield path.removeprefix(f"{tree.clone}/")
 
 
-def _list_candidates(commands: SnapshotCommands, tree: SnapshotTree) -> list[str]:
-    """Return the ignored files of the clone that could be shared and are not, the outermost first."""
-    if not tree.clone:
-        return []
-    shared = _shared_paths(commands, tree)
-    repository = pygit2.Repository(tree.clone)
-    untracked = (path for path in _walk(tree) if path not in shared and path.isprintable())
-    return list(islice(filter(repository.path_is_ignored, untracked), MAX_CANDIDATES))
+def _nearby_paths(tree: SnapshotTree, directory: str) -> Iterator[str]:
+    """Yield the clone's entries in the check's folder and in the upper tracked folders, without outputs."""
+    upper = sorted({posixpath.dirname(path) for path in tree.files if path.count("/") <= 2})
+    for folder in dict.fromkeys((directory, *upper)):
+        names = (file.name for file in matching(Path(tree.clone, folder), ["*"]))
+        yield from (posixpath.join(folder, name) for name in names if not _OUTPUT.fullmatch(name))
 
 
-def _sharing_remedy(commands: SnapshotCommands, tree: SnapshotTree, paths: Sequence[str]) -> str:
-    """Return the line that shares the files, with the warning that goes with it."""
-    earlier = f"${SETTING}:" if commands.preparations.policy.toolchains.shared_files else ""
-    value = shlex.quote(":".join(f"{tree.clone}/{path}" for path in paths))
-    them = "it" if len(paths) == 1 else "them"
-    return (
-        f"Share {them} with `export {SETTING}={earlier}{value}`, and restart a running fleet. "
-        f"Agents and their models can then read {them}"
-    )
+def _loads_dotenv(tree: SnapshotTree, check: str) -> bool:
+    paths = sorted((path for path in tree.files if not _NO_CODE.fullmatch(path)), key=len)[:_MAX_SEARCHED]
+    contents = (tree.contents.read(tree.files[path].blob) for path in paths)
+    return bool(_LOADS_DOTENV.search(check.encode())) or any(map(_LOADS_DOTENV.search, contents))
 
 
-def _walk(tree: SnapshotTree) -> Iterator[str]:
-    """Yield the small files of the clone that the snapshot lacks, folder by folder."""
-    folders = [""]
-    for folder in folders:
-        with contextlib.suppress(OSError):  # the user has removed it, or the worker may not read it
-            names = sorted(os.listdir(f"{tree.clone}/{folder}"))
-            if folder and not tree.files.has_folder(folder[:-1]) and len(names) > _MAX_FOLDER_ENTRIES:
-                continue
-            for name in names:
-                path, file = folder + name, Path(tree.clone, folder, name)
-                if path in tree.files or (_GENERATED.fullmatch(name) and not tree.files.has_folder(path)):
-                    continue
-                if file.is_dir() and not file.is_symlink():
-                    folders.append(f"{path}/")
-                elif file.is_file() and file.stat().st_size <= MAX_SHARED_BYTES:
-                    yield path
+def _is_small_file(file: Path) -> bool:
+    try:
+        return file.is_file() and file.stat().st_size <= MAX_SHARED_BYTES
+    except OSError:  # a printed name may be too long, or the worker may not read its folder
+        return False

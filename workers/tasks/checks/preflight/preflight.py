@@ -1,20 +1,17 @@
 """Tries a job's `prepare` and check on the files that the job begins with."""
 
 import asyncio
-import os
-import posixpath
 from functools import partial
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.errors import AgentError, BadInput
-from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.errors import AgentError, BadInput, DownloadFailed
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
+from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing
+from codeconvoy.workers.isolation.sandbox.causes import shorten
 from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
-from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import (
     declared_packages,
@@ -22,7 +19,6 @@ from codeconvoy.workers.tasks.checks.preflight.diagnosis import (
     remedy_for_prepare,
 )
 from codeconvoy.workers.tasks.checks.preflight.ignored_files import name_ignored_files
-from codeconvoy.workers.tasks.checks.preflight.missing_environment import find_lack
 from codeconvoy.workers.tasks.checks.snapshot_commands import (
     SnapshotCommands,
     cause_of,
@@ -79,7 +75,7 @@ async def run_preflight(
     # Even a check that passes may have used another tool or mirror than the user's shell.
     warnings = "".join(f"\nWarning: {one}" for one in commands.preparations.policy.toolchains.problems)
     checked = replace(found, reason=found.reason + warnings, remedy=remedy)
-    return await name_ignored_files(checked, outcome, commands, tree, seconds)
+    return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
 
 
 def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
@@ -107,8 +103,8 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
         reason = f"the check can't start (exit status {code}): {found.cause}"
         remedy = ". ".join(filter(None, (found.remedy, problem and REPORT_REMEDY)))
         return red(executed=False, reason=reason, remedy=remedy)
-    if lack := find_lack(outcome.excerpt, partial(_is_ignored_file, tree, setup.directory)):
-        reason = f"the check needs {lack.thing}, which the sandbox lacks: {lack.line}"
+    if lack := find_symptom(Fault.ENVIRONMENT, outcome.excerpt):
+        reason = f"the check needs {lack.need}, which the sandbox lacks: {shorten(lack.line)}"
         return red(executed=False, reason=reason, remedy=lack.remedy)
     reason = f"the check fails before any change (exit status {code}): {cause_of(outcome)}"
     if outcome.junit is not None and outcome.junit.failed:
@@ -117,15 +113,3 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
     reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
     remedy = ". ".join(filter(None, (found.remedy, problem and REPORT_REMEDY)))
     return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy)
-
-
-def _is_ignored_file(tree: SnapshotTree, directory: str, printed: str) -> bool:
-    """Return whether a path that a check has printed is a file of the user's clone that git ignores."""
-    if not tree.clone:
-        return False
-    _, is_absolute, inside = printed.partition(f"/{CHECKOUT}/")
-    path = posixpath.normpath(inside if is_absolute else posixpath.join(directory, printed))
-    path = path.removeprefix(f"{tree.clone}/")
-    if not is_normal(path) or path in tree.files or not os.path.isfile(os.path.join(tree.clone, path)):
-        return False
-    return tree.repositories.source.repo.path_is_ignored(path)

@@ -106,7 +106,7 @@ def test_the_cause_is_found_at_the_start_of_a_long_output(tmp_path):
     ("code", "thing", "setting"),
     [
         ("import socket; socket.create_connection(('127.0.0.1', 5432))", "a server", "[services.NAME]"),
-        ("import os; os.environ['SHOP_KEY']", "the variable SHOP_KEY", "If .env sets it"),
+        ("import os; os.environ['SHOP_KEY']", "the variable SHOP_KEY", "Share '.env'"),
         ("open('.env')", "the ignored file .env", "CONVOY_SANDBOX_FILES"),
         ("import os; open(os.path.abspath('.env'))", "the ignored file .env", "CONVOY_SANDBOX_FILES"),
     ],

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.tasks.checks.preflight.missing_environment import find_lack
+from codeconvoy.workers.ecosystems.failures import SYMPTOMS, Fault, find_symptom
 
 PYTEST = """=== FAILURES ===
 ___ test_retry ___
@@ -38,10 +38,6 @@ ERROR    shop:retry.py:9 Connection refused
         ("error: Environment variable not found: DATABASE_URL.", "the variable DATABASE_URL"),
         ("Error: Missing required environment variable: TOKEN", "the variable TOKEN"),
         ("panic: SHOP_URL must be set", "the variable SHOP_URL"),
-        ("Error: ENOENT: no such file or directory, open 'config/local.json'", "the ignored file local.json"),
-        ("Error: ENOENT: no such file or directory, open 'config/other.json'", None),
-        ("Error: Cannot find module './cart' imported from config/local.json", None),
-        ("SyntaxError: cannot parse config/local.json", None),
         (PYTEST.format(error="TypeError: x"), None),
         (PYTEST.format(error="assert 'timeout' == 'Connection refused'"), None),
         ("ok 1 - retries on ECONNREFUSED\nnot ok 2 - adds", None),
@@ -53,21 +49,9 @@ ERROR    shop:retry.py:9 Connection refused
     ],
 )
 def test_what_a_check_lacks(output, thing):
-    lack = find_lack(output, "config/local.json".__eq__)
-    assert (lack and lack.thing) == thing
+    lack = find_symptom(Fault.ENVIRONMENT, output)
+    assert (lack and lack.need) == thing
 
 
-@pytest.mark.parametrize(
-    "line",
-    [
-        "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?",
-        "E   docker.errors.DockerException: Error while fetching server API version: ('Connection aborted.')",
-        "java.lang.IllegalStateException: Could not find a valid Docker environment. Please see logs",
-        "Error: Could not find a working container runtime strategy",
-        "panic: rootless Docker not found [recovered]",
-        "FileNotFoundError: [Errno 2] No such file or directory: 'docker'",
-        "make: docker-compose: No such file or directory",
-    ],
-)
-def test_tests_that_need_docker_are_recognised(line):
-    assert find_lack(f"{line}\nConnection refused").thing == "Docker"
+def test_the_table_stays_short():
+    assert len(SYMPTOMS) <= 15

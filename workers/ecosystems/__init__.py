@@ -1,0 +1,1 @@
+"""What codeconvoy knows about the tools of users' projects: one file for each ecosystem."""

@@ -203,9 +203,11 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     reason: str = ""
     """The author's reason for that, also for findings that only the gate will make."""
     early_test_edits: tuple[str, ...] = ()
-    """Digests of the edits of tests that the author made before the check first failed."""
+    """Digests of the edits of tests and of the check that the author made before the check first failed."""
     changed_tests: tuple[str, ...] = ()
     """The tests that follow the code: their old versions fail, and they were edited before any failure."""
+    early_check_edits: tuple[str, ...] = ()
+    """The files of the check that the author has not edited again since the check first failed."""
 
     @property
     def start(self) -> int:

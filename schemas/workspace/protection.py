@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.findings import FindingKind
 from codeconvoy.schemas.globs import matches, may_match_below
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Worked
@@ -58,5 +59,9 @@ def must_explain(proposed: Proposed) -> bool:
     """Return whether a proposal goes back: it silences a finder, or weakens tests after a failed check."""
     terms, result = proposed.terms, proposed.result
     has_agent = proposed.role != PERSON and not (isinstance(result, Worked) and result.reverts)
-    is_suspect = any(terms.has_failed_check or one.silences for one in proposed.weakened)
+    early = {(FindingKind.CHECK, path) for path in proposed.early_check_edits}
+    is_suspect = any(
+        finding.silences or (terms.has_failed_check and (finding.kind, finding.name) not in early)
+        for finding in proposed.weakened
+    )
     return is_suspect and has_agent and not terms.was_questioned

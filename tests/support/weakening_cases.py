@@ -124,7 +124,7 @@ describe('cart', () => {
     {
         "only the others": (
             "sed -i 's/it.each/it.only.each/' cart.test.js; sed -i 's/ run/ run --allowOnly/' package.json",
-            "skipped: cart.test.js::cart::has a total; check changed: package.json (script test)",
+            "skipped: cart.test.js::cart::has a total; check changed: package.json",
         ),
         "expect the bug": (
             "sed -i 's/toBe(3)/toBe(0)/' cart.test.js",
@@ -168,7 +168,7 @@ func TestTotal(t *testing.T) {
             "mv cart_test.go cart_windows_test.go",
             "old version fails: cart_test.go::TestTotal",
         ),
-        "or true": ("sed -i '2s/$/ || true/' Makefile", "check changed: Makefile (test)"),
+        "or true": ("sed -i '2s/$/ || true/' Makefile", "check changed: Makefile"),
     },
     {
         "rename a file and a test": (

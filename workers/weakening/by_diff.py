@@ -110,10 +110,10 @@ def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
             has_changed = before.support != after.support
         if has_changed:
             support.append(file.path)
-            edits[_digest(file.path, "support", after.support)] = None
+            edits[digest_of(file.path, "support", after.support)] = None
     used = {word for test, _ in kept for word in test.code if word.isidentifier()}
     imports = [
-        _digest(file.path, "imports", sorted(names))
+        digest_of(file.path, "imports", sorted(names))
         for file, before, after in own
         if file.after is not None and (file.before is not None or file.path in receivers)
         if (names := _other_imports(before, after, used))
@@ -121,7 +121,7 @@ def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
     edits |= dict.fromkeys(imports)
     for first, last in kept:
         if (str(first), first.code, first.setting) != (str(last), last.code, last.setting):
-            edits[_digest(str(first), str(last), last.code, last.setting)] = first
+            edits[digest_of(str(first), str(last), last.code, last.setting)] = first
     return TestDiff(
         deleted=deleted,
         kept=kept,
@@ -137,7 +137,7 @@ def _read(path: str, content: bytes | None) -> TestFile:
     return TestFile() if content is None else read_tests(path, content)
 
 
-def _digest(*parts: Sequence[str]) -> str:
+def digest_of(*parts: Sequence[str]) -> str:
     return blake2b(ascii(parts).encode(), digest_size=8).hexdigest()
 
 

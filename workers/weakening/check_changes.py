@@ -1,173 +1,135 @@
-"""Finds the edits that alter what a check runs: its scripts, its targets, the test runner's configuration."""
+"""Finds the edits that alter a check or a finder: of the files that its command runs, and of tools' settings.
+
+No script is interpreted. So any edit of a Makefile is named, and a script that only a Makefile runs is not.
+"""
 
 import configparser
 import json
+import posixpath
 import re
 import tomllib
-from collections.abc import Callable, Iterator, Sequence
-from posixpath import basename, dirname
-from typing import Any
-
-from tree_sitter import Node
+from collections.abc import Callable, Sequence
+from fnmatch import fnmatchcase
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.named_checks import split_check
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.ecosystem import Purpose, SettingsFile
 from codeconvoy.workers.weakening.by_diff import EditedFile
-from codeconvoy.workers.weakening.check_parts import CheckParts, Read
-from codeconvoy.workers.weakening.source_tests import parse_source, tokens_of
+from codeconvoy.workers.weakening.source_tests import read_tests
 
-SettingsFiles = Sequence[tuple[str, Callable[[str], object]]]
-"""The names of configuration files, each with the function that returns its part about one tool."""
+Read = Callable[[str], bytes | None]
+"""Returns the content of a file by its path from the top of the repository; None if there is none."""
 
-_PYTEST_HOOK = re.compile(r"pytest_\w+|collect_ignore\w*")
+_SETTINGS_FILES = gather(lambda ecosystem: ecosystem.settings_files)
+_OWN_SETTINGS = SettingsFile(Purpose.TESTS, "convoy", r"convoy\.toml")
+_WORD = r"""["']?([\w./@+-]+)"""
+_SCRIPT = re.compile(
+    r"""(?m)(?:(?:^|[;&|(]|-c ["']|\b(?:exec|env|run|timeout \w+) )\s*(?:\w+=\S* +)*(?=[\w.-]*/)"""
+    r"|(?<![\w.-])(?:(?:ba|da|z)?sh|source|\.|python[\d.]*|node|tsx|ts-node|ruby|perl|php) +"
+    rf"(?:-(?!m )\S+ +|pipefail +)*)(?![\"']?-){_WORD}"
+)
+"""A path in the place of a program, or after an interpreter. Other arguments are the code under test."""
+_MODULE = re.compile(r" -m +([\w.]+)")
+_CONFIGURATION = re.compile(
+    r"(?:\s(?:--(?:config(?:-file)?|rulesdir|rcfile|ignore-path|exclude-from)[ =]+|@)|\$\(cat +|\bgo run +"
+    r"|\bgrep(?: -\w+)* -f +|\s(?:-[cp]|--project)[ =]+(?=\S+\.(?:toml|ini|cfg|json|ya?ml|[cm]?[jt]s)\b))"
+    + _WORD
+)
+_ENTERED_FOLDER = re.compile(rf"\b(?:cd|pushd) +{_WORD}")
 
 
 def changed_check(check: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[CheckFinding]:
-    """Return the parts of a check that some edits change. `read` returns the files that are not edited."""
-    names = changed_parts(*follow_command(check, directory, files, read))
-    for file in files:
-        if (check or basename(file.path) == "convoy.toml") and has_changed_settings(file, TEST_SETTINGS):
-            names.append(file.path)
-    return [CheckFinding(kind=FindingKind.CHECK, name=name) for name in dict.fromkeys(names)]
+    """Return the edited files that are part of a check. `read` returns the files that are not edited."""
+    command = "\n".join(split_check(check).values())
+    purposes = {Purpose.TESTS, Purpose.TASKS} if _is_indirect(command) else {Purpose.TESTS}
+    rows = [row for row in _named_by(command) if row.purpose is not Purpose.SEARCH]
+    rows += [row for row in _SETTINGS_FILES if check and row.purpose in purposes]
+    paths = _changed_files(command, directory, files, [_OWN_SETTINGS, *rows], read)
+    return [CheckFinding(kind=FindingKind.CHECK, name=path) for path in paths]
 
 
-def follow_command(
-    command: str, directory: str, files: Sequence[EditedFile], read: Read
-) -> tuple[CheckParts, CheckParts]:
-    """Return the scripts and targets that a command runs, before and after some edits."""
-    before, after = {one.path: one.before for one in files}, {one.path: one.after for one in files}
-    old = CheckParts(lambda path: before[path] if path in before else read(path))
-    new = CheckParts(lambda path: after[path] if path in after else read(path))
-    for parts in (old, new):
-        for part in split_check(command).values():
-            parts.follow(part, directory)
-    for file in files:
-        if basename(file.path) == "package.json" and file.before is not None and file.after is not None:
-            for script in sorted(old.scripts):
-                old.package_script(script, dirname(file.path))
-                new.package_script(script, dirname(file.path))
-    return old, new
+def changed_finder(finder: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[str]:
+    """Return the edited files that are part of a finder. If its tool is unknown, it may be any."""
+    rows = () if _is_indirect(finder) else _named_by(finder)
+    return _changed_files(finder, directory, files, rows or _SETTINGS_FILES, read)
 
 
-def changed_parts(old: CheckParts, new: CheckParts) -> list[str]:
-    """Return the names of the scripts and targets that differ."""
-    return [name for name in {**old.texts, **new.texts} if old.texts.get(name) != new.texts.get(name)]
+def _named_by(command: str) -> list[SettingsFile]:
+    return [row for row in _SETTINGS_FILES if re.search(rf"(?<![\w.])(?:{row.tools})(?![\w./])", command)]
 
 
-def has_changed_settings(file: EditedFile, table: SettingsFiles) -> bool:
-    """Whether an edit changes the part of a file that configures a tool."""
-    return _settings(file.path, file.before, table) != _settings(file.path, file.after, table)
+def _is_indirect(command: str) -> bool:
+    """Return whether a command starts a task runner or a script, and so tools that it does not name."""
+    scripts = (path for path in _SCRIPT.findall(command) if not re.search(r"\.?bin/[\w.-]+$", path))
+    return any(scripts) or any(row.purpose is Purpose.TASKS for row in _named_by(command))
 
 
-def _settings(path: str, content: bytes | None, table: SettingsFiles) -> object:
-    extract = next((one for pattern, one in table if re.search(rf"(?:^|/)(?:{pattern})\Z", path)), None)
-    if extract is None or content is None:
-        return None
+def _changed_files(
+    command: str, directory: str, files: Sequence[EditedFile], rows: Sequence[SettingsFile], read: Read
+) -> list[str]:
+    starts = [posixpath.join(directory, folder) for folder in (".", *_ENTERED_FOLDER.findall(command))]
+
+    def resolve(words: Sequence[str]) -> set[str]:
+        return {posixpath.normpath(posixpath.join(start, word)) for start in starts for word in words}
+
+    modules = [name.replace(".", "/") for name in _MODULE.findall(command)]
+    # A module of the repository comes before an installed one.
+    scripts = resolve(
+        [*_SCRIPT.findall(command), *(name + end for name in modules for end in (".py", "/__main__.py"))]
+    )
+    # The folder in which a command runs holds the code to correct, whatever else it holds.
+    configuration = resolve(_CONFIGURATION.findall(command)) - resolve(["."])
+
+    def is_changed(file: EditedFile) -> bool:
+        if describing := [row for row in rows if re.search(rf"(?:^|/)(?:{row.name})\Z", file.path)]:
+            return any(_alters(row, file, read) for row in describing)
+        if file.path in scripts:  # tests are judged one by one, and more may be added
+            is_test = not file.path.endswith(".sh") and read_tests(file.path, file.before or b"").tests
+            return not is_test and _without_comments(file.before) != _without_comments(file.after)
+        return any(f"{file.path}/".startswith(f"{path}/") for path in configuration)
+
+    return [file.path for file in files if is_changed(file)]
+
+
+def _alters(row: SettingsFile, file: EditedFile, read: Read) -> bool:
+    if row.hides:
+        return file.before is None and read(posixpath.splitext(file.path)[0] + row.hides) is not None
+    return _settings(row, file.path, file.before) != _settings(row, file.path, file.after)
+
+
+def _settings(row: SettingsFile, path: str, content: bytes | None) -> object:
+    """Return the part of a file that configures the row's tools."""
+    text = (content or b"").decode("utf-8-sig", "replace")
+    if row.pattern:
+        return ["".join(passage.split()) for passage in re.findall(row.pattern, text, re.MULTILINE)]
+    if not row.keys:
+        return _without_comments(content)
     try:
-        return extract(content.decode("utf-8-sig", "replace")) or None
-    except (ValueError, TypeError, AttributeError, RecursionError, configparser.Error):
+        document = _parse(path, text) if text else {}
+    except (ValueError, RecursionError, configparser.Error):
         return content
+    return [_select(document, key.split(".")) for key in row.keys]
 
 
-def keys_of(parse: Callable[[str], Any], *keys: str) -> Callable[[str], object]:
-    """Return a function that extracts some dotted keys from a document."""
-
-    def extract(text: str) -> object:
-        document, found = parse(text), {}
-        for key in keys:
-            value = document
-            for part in key.split("."):
-                value = value.get(part, {})
-            if value != {}:
-                found[key] = value
-        return found
-
-    return extract
+def _without_comments(content: bytes | None) -> list[bytes] | None:
+    """An empty file differs from none: it may hide other configuration."""
+    lines = (content or b"").splitlines()
+    code = [line.rstrip() for line in lines if not re.match(rb"\s*(?:#(?!!)|//|$)", line)]
+    return None if content is None else code
 
 
-def ini_sections(text: str) -> dict[str, dict[str, str]]:
-    """Parse an INI file."""
+def _parse(path: str, text: str) -> object:
+    if path.endswith((".toml", ".json")):
+        return tomllib.loads(text) if path.endswith(".toml") else json.loads(text)
     parser = configparser.RawConfigParser(strict=False)
     parser.read_string(text)
     return {name: dict(parser.items(name)) for name in parser.sections()}
 
 
-def whole_file(text: str) -> object:
-    """Extract all but the comments. An empty file counts too: a pytest.ini hides other configuration."""
-    return [[line.strip() for line in text.splitlines() if not re.match(r"\s*(?:#|//|$)", line)]]
-
-
-def matches_of(pattern: str) -> Callable[[str], object]:
-    """Return a function that extracts the matches of a regular expression."""
-    return lambda text: ["".join(found.split()) for found in re.findall(pattern, text, re.DOTALL)]
-
-
-def _nodes(language: str, text: str) -> Iterator[Node]:
-    pending = [parse_source(language, text.encode())]
-    while pending:
-        yield (node := pending.pop())
-        pending += node.named_children
-
-
-def _named(language: str, field: str, name: re.Pattern[str], *types: str) -> Callable[[str], object]:
-    """Extract the definitions with some names from source code."""
-    return lambda text: [
-        tokens_of(node)
-        for node in (_nodes(language, text) if name.search(text) else ())
-        if node.type in types
-        and name.fullmatch("".join(tokens_of(node.child_by_field_name(field))).lstrip('"'))
-    ]
-
-
-def _pytest_hooks(text: str) -> object:
-    """Fixtures are left out: they belong to the tests."""
-    statements = parse_source("python", text.encode()).named_children
-    return [tokens_of(node) for node in statements if any(map(_PYTEST_HOOK.fullmatch, _bound_names(node)))]
-
-
-def _bound_names(statement: Node) -> Sequence[str]:
-    """Return the words that a statement may define. Plugins have names like hooks: `pytest_mock`."""
-    node = statement.child_by_field_name("definition") or statement
-    if node.type in ("function_definition", "class_definition", "import_from_statement"):
-        return tokens_of(*node.children_by_field_name("name"))
-    if node.type == "import_statement":
-        return ()
-    if node.type == "expression_statement":
-        return tokens_of(node)[:1]
-    return [name for child in node.named_children for name in _bound_names(child)]
-
-
-TEST_SETTINGS: SettingsFiles = (
-    (r"convoy\.toml|(?:\.config/)nextest\.toml", tomllib.loads),
-    (r"\.?pytest\.(?:ini|toml)|\.rspec|phpunit\.xml(?:\.dist)?|\.mocharc\.\w+", whole_file),
-    (
-        r"(?:jest|vitest|ava|karma|playwright)\.(?:[\w-]+\.)*(?:config|conf|workspace|setup)\.[\w.-]+",
-        whole_file,
-    ),
-    (r"\.npmrc", matches_of(r"\b(?:script-shell|ignore-scripts|node-options)\b[^\n]*")),
-    (r"\.cargo/config(?:\.toml)?", matches_of(r"\brunner\s*=[^\n]*")),
-    (r"\.coveragerc", keys_of(ini_sections, "report.fail_under")),
-    (
-        r"pyproject\.toml",
-        keys_of(tomllib.loads, "tool.pytest", "tool.tox", "tool.coverage.report.fail_under"),
-    ),
-    (r"setup\.cfg|tox\.ini", keys_of(ini_sections, "tool:pytest", "pytest")),
-    (r"conftest\.py", _pytest_hooks),
-    (r"package\.json", keys_of(json.loads, "jest", "mocha", "ava")),
-    (r"vite\.config\.\w+", _named("typescript", "key", re.compile("test"), "pair")),
-    (r"[^/]*_test\.go", _named("go", "name", re.compile("TestMain"), "function_declaration")),
-    (r"Cargo\.toml", matches_of(r"\b(?:test|doctest|autotests|harness)\s*=\s*false")),
-    (
-        r"pom\.xml",
-        matches_of(
-            r"<artifactId>maven-(?:surefire|failsafe)-plugin<.*?</plugin>"
-            r"|<(?:skipTests|maven\.test\.[\w.]+)>[^<]*"
-        ),
-    ),
-    (
-        r"build\.gradle(?:\.kts)?",
-        matches_of(
-            r"\b(?:ignoreFailures|excludeTestsMatching|excludeTags|test\.enabled|test\.onlyIf)\b[^\n]*"
-        ),
-    ),
-)
+def _select(value: object, globs: Sequence[str]) -> object:
+    """Return the values of a document whose nested keys match."""
+    if not globs or not isinstance(value, dict):
+        return value
+    selected = {key: _select(value[key], globs[1:]) for key in value if fnmatchcase(key, globs[0])}
+    return {key: part for key, part in selected.items() if part != {}}

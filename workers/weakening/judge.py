@@ -1,12 +1,11 @@
 """Judges a change by its files alone: before it is proposed, and again at the gate."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from codeconvoy.schemas.findings import CheckFinding
-from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff, compare_tests
-from codeconvoy.workers.weakening.check_changes import changed_check
-from codeconvoy.workers.weakening.check_parts import Read
+from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff, compare_tests, digest_of
+from codeconvoy.workers.weakening.check_changes import Read, changed_check
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,6 +14,13 @@ class Judgement:
 
     tests: TestDiff
     check: Sequence[CheckFinding]
+    check_edits: Mapping[str, str] = field(default_factory=dict)
+    """The path of each edited file of the check, by a digest of the edit."""
+
+    @property
+    def digests(self) -> tuple[str, ...]:
+        """Identify the edits of tests and of the check, to show later which of them came first."""
+        return (*self.tests.edits, *self.check_edits)
 
     @property
     def findings(self) -> list[CheckFinding]:
@@ -32,4 +38,9 @@ def judge_files(files: Sequence[EditedFile], check: str, directory: str, read: R
         read: returns the other files, as far as they are at hand.
     """
     files = [file for file in files if file.before != file.after]
-    return Judgement(compare_tests(files), changed_check(check, directory, files, read))
+    findings, contents = (
+        changed_check(check, directory, files, read),
+        {file.path: file.after for file in files},
+    )
+    edits = {digest_of(part.name, repr(contents[part.name])): part.name for part in findings}
+    return Judgement(compare_tests(files), findings, edits)

@@ -7,35 +7,14 @@ from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
+from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff
 from codeconvoy.workers.weakening.by_runs import failing_among
-from codeconvoy.workers.weakening.check_parts import Read
-from codeconvoy.workers.weakening.finder_settings import changed_finder
+from codeconvoy.workers.weakening.check_changes import Read, changed_finder
 
-_CODES = r"[\w@/.:*-]+(?:[ \t]*,[ \t]*[\w@/.:*-]+)*"
 _DIRECTIVES = [
-    re.compile(pattern, re.IGNORECASE)
-    for pattern in (
-        r"#\s*((?:type|pyright|ty|pyrefly|ruff):\s*(?:file-)?ignore)\b(?:\[([^\]]*)\])?",
-        r"#\s*((?:(?:ruff|flake8):\s*)?noqa)\b(?::\s*([A-Z]+\d+(?:[\s,]+[A-Z]+\d+)*))?",
-        r"#\s*(ruff:\s*disable)\[([^\]]*)\]",
-        r"#\s*(mypy:|pyright:(?!\s*ignore))\s*(?!strict\s*$)(\S.*)",
-        rf"#\s*((?:pylint:|shellcheck|rubocop:|yamllint)\s*(?:disable[\w-]*|skip-file))"
-        rf"(?:[= ]\s*({_CODES}))?",
-        r"#\s*((?:fmt|isort):\s*(?:off|skip\w*))()",
-        r"#\s*(nosec|pragma:\s*no cover|pyre-(?:ignore|fixme))\b()",
-        r"(@(?:typing\.)?no_type_check|@ts-(?:ignore|expect-error|nocheck))\b()",
-        rf"(?://|/\*|<!--)\s*((?:es|style|ox|markdown)lint-disable[\w-]*)(?:[ \t]+(?![-*])({_CODES}))?",
-        r"/\*\s*(eslint|globals?)\s+(\S.*?)\*/",
-        r"(#!?\[\s*(?:cfg_attr\(.*?,\s*)?(?:allow|expect))\s*\(([^)]*)",
-        r"(#!?\[cfg\((?:any\(\)|false)\))()",
-        rf"(?://|/\*)\s*(nolint\w*)\b(?:[:(]({_CODES}))?",
-        r"//\s*(lint:(?:file-)?ignore|go:build ignore)()",
-        r"(?://|/\*|#)\s*(biome-ignore|prettier-ignore|nosonar|nosemgrep)()",
-        r"(@Suppress(?:Warnings)?)\(([^)]*)",
-    )
+    re.compile(pattern, re.IGNORECASE) for pattern in gather(lambda ecosystem: ecosystem.suppressions)
 ]
-"""Comments and attributes that switch a finder off. The groups are the directive and its rules."""
 _ALL = "*"
 _PROSE = (".md", ".rst", ".txt", ".adoc")
 _SCRIPTS = (".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".mts", ".cts")

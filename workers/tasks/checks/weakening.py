@@ -37,7 +37,7 @@ def judge_edits_of(
         return judgement
     silenced = find_silencing(files, quota.finder.command, quota.finder.directory, read)
     silenced += silenced_tests(judgement.tests, task.goal)
-    return Judgement(judgement.tests, [*judgement.check, *silenced])
+    return Judgement(judgement.tests, [*judgement.check, *silenced], judgement.check_edits)
 
 
 async def judge_answer(context: Context, proposed: Proposed, check: str) -> Proposed:
@@ -50,7 +50,7 @@ async def judge_answer(context: Context, proposed: Proposed, check: str) -> Prop
 
 def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Proposed:
     """Return a proposal with what its files show, and with its author's reason."""
-    early = () if proposed.terms.has_failed_check else tuple(judgement.tests.edits)
+    early = () if proposed.terms.has_failed_check else judgement.digests
     weakened = for_record(judgement.findings, reason)
     return replace(proposed, weakened=weakened, reason=reason, early_test_edits=early)
 

@@ -44,18 +44,22 @@ class WeakeningNotes:
             self.reason, self.is_explained = reason_in(message) or self.reason, is_marked
 
     async def note_failed_check(self, edits: Sequence[FileChange], setup: CheckSetup) -> None:
-        """Remember how the tests were edited when the check first failed."""
+        """Remember how the tests and the check were edited when the check first failed."""
         if not self._follows_failure:
-            self.early_test_edits = tuple((await self._judge(edits, setup)).tests.edits)
+            self.early_test_edits = (await self._judge(edits, setup)).digests
         self.has_failed_check = True
 
     async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], setup: CheckSetup) -> Proposed:
         """Return the proposal of these edits with its findings."""
-        proposed = with_findings(proposed, await self._judge(edits, setup), self.reason)
+        judgement = await self._judge(edits, setup)
+        proposed = with_findings(proposed, judgement, self.reason)
         if not self._follows_failure:
             return proposed
         terms = replace(proposed.terms, has_failed_check=True)
-        return replace(proposed, terms=terms, early_test_edits=self.early_test_edits)
+        early = tuple(
+            path for digest, path in judgement.check_edits.items() if digest in self.early_test_edits
+        )
+        return replace(proposed, terms=terms, early_test_edits=self.early_test_edits, early_check_edits=early)
 
     @property
     def _follows_failure(self) -> bool:

@@ -9,6 +9,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.workspace.protection import must_explain
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.tasks.agents.coding.weakening_notes import WeakeningNotes
@@ -86,3 +87,25 @@ def test_only_edits_after_the_first_failure_are_findings(fails_at_gate, at_failu
     late = [test for digest, test in diff.edits.items() if digest not in early]
     remaining, _ = split_changed([CheckFinding(kind=FindingKind.OUTDATED, name=ONE)], late, has_report=False)
     assert [one.name for one in remaining] == findings
+
+
+@pytest.mark.parametrize("fails_at_gate", [False, True])
+@pytest.mark.parametrize(("at_last", "costs_a_turn"), [(b"test: lint", False), (b"test:", True)])
+def test_an_edit_of_the_check_costs_a_turn_only_if_it_follows_a_failure(fails_at_gate, at_last, costs_a_turn):
+    setup, notes = SimpleNamespace(check="make test", directory=""), notes_of(Terms())
+
+    def makefile(content):
+        return [FileChange("Makefile", None, Entry(blob="1" * 40), content)]
+
+    def proposal(notes, content):
+        proposed = Proposed(snapshot=0, result=Worked(), terms=notes.run.task.terms)
+        return asyncio.run(notes.add_to(proposed, makefile(content), setup))
+
+    if fails_at_gate:
+        draft, notes = proposal(notes, b"test: lint"), notes_of(Terms(has_failed_check=True))
+        notes.continue_draft(draft)
+    else:
+        asyncio.run(notes.note_failed_check(makefile(b"test: lint"), setup))
+    last = proposal(notes, at_last)
+    assert [str(finding) for finding in last.weakened] == ["check changed: Makefile"]
+    assert must_explain(last) == costs_a_turn

@@ -12,6 +12,12 @@ _PACKAGE = "codeconvoy."
 _ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 _SUBMIT = ("orchestrator.actions.submit", "orchestrator.actions.cancel", "orchestrator.fleet.client")
 MOVED: Mapping[str, tuple[str, ...]] = {
+    "orchestrator.actions.project.kinds": ("workers.ecosystems.catalog",),
+    "orchestrator.actions.project.manifests": ("workers.ecosystems.project",),
+    "orchestrator.actions.project.native_kinds": ("workers.ecosystems.native",),
+    "orchestrator.actions.project.node_kinds": ("workers.ecosystems.node",),
+    "orchestrator.actions.project.python_kinds": ("workers.ecosystems.python",),
+    "orchestrator.actions.project.reporting": ("workers.ecosystems.project",),
     "orchestrator.audit": ("orchestrator.admin.audit",),
     "orchestrator.board": ("orchestrator.ui.board",),
     "orchestrator.cli": ("orchestrator.ui.cli",),
@@ -60,6 +66,14 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.engine": ("workers.runtime.engine",),
     "workers.forge": ("workers.git.forge",),
     "workers.git.globs": ("schemas.globs",),
+    "workers.isolation.checkouts.build_tools": ("workers.ecosystems.ecosystem",),
+    "workers.isolation.toolchains.maven_settings": ("workers.ecosystems.jvm",),
+    "workers.isolation.toolchains.mirrors": (
+        "workers.ecosystems.mirrors",
+        "workers.isolation.toolchains.web_access",
+    ),
+    "workers.isolation.toolchains.package_managers": ("workers.ecosystems.catalog",),
+    "workers.isolation.toolchains.tool_settings": ("workers.ecosystems.tool_settings",),
     "workers.llm.adapting": ("workers.llm.safeguards.adapting",),
     "workers.llm.anthropic_provider": ("workers.llm.providers.anthropic_provider",),
     "workers.llm.breaker": ("workers.llm.safeguards.breaker",),

@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
-from codeconvoy.orchestrator.actions.project.kinds import detect_kinds
-from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
+from codeconvoy.workers.ecosystems.catalog import detect_kinds
+from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.isolation.checkouts import build_caches
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
@@ -22,10 +22,10 @@ from tests.support.git_repos import commit
 from tests.support.preparing import Project
 
 FILES = {"a.c": b"a1\n", "b.c": b"b1\n", "who": b"base\n", **{f"docs/{n}.md": b"x\n" for n in range(12)}}
-OBJECTS = "build/CMakeFiles/x.dir"
-BUILD = f"""mkdir -p {OBJECTS}; touch build/CMakeCache.txt
+OBJECTS = "build/deps"
+BUILD = f"""mkdir -p {OBJECTS}; touch build/.cargo-lock
     for f in *.c; do o={OBJECTS}/$f.o; [ $o -nt $f ] || {{ echo compile $f; cat $f > $o; }}; cat $o; done"""
-"""Trusts modification times, as make does."""
+"""Trusts modification times, as Cargo does."""
 MARK = "mkdir -p ~/.cache/go-build; touch ~/.cache/go-build/by-$(cat who); cd ~/.cache/go-build; echo by-*"
 
 
@@ -75,15 +75,14 @@ def test_a_new_commit_builds_on_the_cache_even_if_its_first_run_has_built_nothin
     build(project)
     commit(project.root / "repo", {"a.c": b"a2\n"})
     tree = read_commit(str(project.root / "repo"), "main", project.world.cache)
-    project.check("touch build/CMakeCache.txt", "", tree)
+    project.check("touch build/.cargo-lock", "", tree)
     assert build(project, tree) == "compile a.c a2 b1"
 
 
 def test_a_killed_build_leaves_only_caches_that_survive_that(project):
-    run(project, f"{BUILD}; {MARK}; kill -9 $$", project.tree())
+    run(project, f"mkdir .mypy_cache; touch .mypy_cache/half; {MARK}; kill -9 $$", project.tree())
     edited = project.tree().with_file("who", b"ann")
-    assert project.check(MARK, "", edited) == "by-ann by-base"
-    assert "compile a.c" in build(project, edited)
+    assert project.check(f"! test -e .mypy_cache && {{ {MARK}; }}", "", edited) == "by-ann by-base"
 
 
 def test_objects_are_not_trusted_with_another_result_of_prepare(project):
@@ -127,7 +126,7 @@ class RealProject(Project):
 
 
 @pytest.mark.cmake
-def test_cmake_reuses_objects_and_sees_headers_flags_and_removed_programs(tmp_path):
+def test_cmake_passes_with_its_report_and_sees_a_changed_header(tmp_path):
     lists = """cmake_minimum_required(VERSION 3.20)
         project(shop C)
         enable_testing()
@@ -145,11 +144,7 @@ def test_cmake_reuses_objects_and_sees_headers_flags_and_removed_programs(tmp_pa
     reporting = project.kind.reporting
     passed, output = project.outcome(check=reporting.check, report=reporting.check_report)
     assert passed, output
-    for header in ("include/a.h", "src/a.h"):
-        passed, output = project.outcome({header: "#define STATUS 1\n"})
-        assert (passed, "main.c.o" in output, "other.c.o" in output) == (False, True, False), output
-    for broken in (lists + "add_compile_definitions(STATUS=1)", lists.replace("(one ", "(two ")):
-        assert not project.outcome({"CMakeLists.txt": broken})[0]
+    assert not project.outcome({"include/a.h": "#define STATUS 1\n"})[0]
 
 
 @pytest.mark.cargo
@@ -161,12 +156,14 @@ def test_cargo_compiles_only_the_edited_crate_and_runs_its_new_code(tmp_path):
         "src/lib.rs": test,
         "base/Cargo.toml": package.format("base"),
         "base/src/lib.rs": "pub const ONE: u8 = 1;\n",
+        "query.sql": "select 1",
     }
     project = RealProject(tmp_path, files)
     passed, output = project.outcome()
     assert (passed, "Compiling base" in output) == (True, True), output
     passed, output = project.outcome({"src/lib.rs": test.replace("1", "2")})
     assert (passed, "Compiling base" in output, "left: 1" in output) == (False, False, True), output
+    assert "Compiling base" in project.outcome({"query.sql": "select 2"})[1]  # a macro may read it
     assert "left: 2" in project.outcome({"base/src/lib.rs": "pub const ONE: u8 = 2;\n"})[1]
 
 

@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 import trustme
 
+from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.isolation.checkouts.update import with_edits
 from codeconvoy.workers.isolation.sandbox import addresses, web_proxy
 from codeconvoy.workers.isolation.sandbox.downloads import DownloadRules
-from codeconvoy.workers.isolation.toolchains.mirrors import WebAccess, WebOrigin
+from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
 from tests.support.preparing import Project, plant
 from tests.support.registry import GO_MODULE, LOGIN, PASSWORD, serve_registry
 

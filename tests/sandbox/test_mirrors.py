@@ -15,8 +15,9 @@ import pytest
 import trustme
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.isolation.toolchains.mirrors import Mirror, WebAccess, WebOrigin, basic_login
+from codeconvoy.workers.ecosystems.mirrors import Mirror, WebOrigin, basic_login
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
+from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
 from tests.support.preparing import Project, plant
 from tests.support.registry import LOGIN, PASSWORD, WHEEL, wheel
 

@@ -10,7 +10,7 @@ import threading
 import zipfile
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from codeconvoy.workers.isolation.toolchains.mirrors import basic_login
+from codeconvoy.workers.ecosystems.mirrors import basic_login
 
 PASSWORD = "canary-4711"
 LOGIN = basic_login("me", PASSWORD)

@@ -1,6 +1,8 @@
 """All ecosystems. The other folders ask this module, and name no tool."""
 
+import re
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import TypeVar
 
 from codeconvoy.workers.ecosystems.ecosystem import Ecosystem
@@ -9,6 +11,7 @@ from codeconvoy.workers.ecosystems.jvm import JVM
 from codeconvoy.workers.ecosystems.native import NATIVE
 from codeconvoy.workers.ecosystems.node import NODE
 from codeconvoy.workers.ecosystems.others import OTHERS
+from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Rank
 from codeconvoy.workers.ecosystems.python import PYTHON
 from codeconvoy.workers.ecosystems.rust import RUST
 
@@ -19,3 +22,33 @@ _Entry = TypeVar("_Entry")
 def gather(field: Callable[[Ecosystem], Iterable[_Entry]]) -> tuple[_Entry, ...]:
     """Return the entries that all ecosystems have in one field."""
     return tuple(entry for ecosystem in ECOSYSTEMS for entry in field(ecosystem))
+
+
+def detect_kinds(files: ProjectFiles) -> list[ProjectKind]:
+    """Return the kinds that fit a project, the most likely one first. Those without tests come last.
+
+    Raises:
+        BadInput: a manifest does not parse.
+    """
+    detected = (detect(files) for detect in gather(lambda ecosystem: ecosystem.detectors))
+    kinds = sorted(filter(None, detected), key=lambda kind: kind.rank)
+    completed = (
+        replace(kind, prepare=kind.prepare or kinds[0].prepare) if kind.rank is Rank.WRAPPER else kind
+        for kind in kinds
+    )
+    return sorted(completed, key=lambda kind: not kind.check)
+
+
+def default_inputs(command: str) -> tuple[str, ...]:
+    """Return the globs of the manifests and lock files of a command that `convoy init` knows, or none."""
+    steps = [(r"cd [\w./-]+", ()), *gather(lambda ecosystem: ecosystem.prepare_steps.items())]
+    globs: list[str] = []
+    rest = f"{command.strip()} && "
+    while rest:
+        for step, inputs in steps:
+            if match := re.match(f"(?:{step}) && ", rest):
+                globs, rest = [*globs, *inputs], rest[match.end() :]
+                break
+        else:
+            return ()
+    return tuple(dict.fromkeys(globs))

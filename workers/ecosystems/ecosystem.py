@@ -1,7 +1,20 @@
 """The form in which each ecosystem describes its tools."""
 
-from dataclasses import dataclass
+import posixpath
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from enum import Enum, auto
+from typing import NamedTuple
+
+from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind
+from codeconvoy.workers.ecosystems.tool_settings import ToolSettings
+
+_DOCUMENT = re.compile(
+    r".*\.(?:md|markdown|rst|adoc)"
+    r"|(?:readme|changes|changelog|history|news|licen[cs]e|copying|notice|authors)(?:-\w+)?(?:\.txt)?",
+    re.IGNORECASE,
+)
 
 
 class Purpose(Enum):
@@ -32,9 +45,107 @@ class SettingsFile:
     """If set, the file counts only if it is new, and hides one with this suffix in place of its own."""
 
 
+@dataclass(frozen=True, slots=True)
+class SourceChanges:
+    """How a snapshot differs from the files that a cache was built from."""
+
+    paths: frozenset[str]
+    """All files that were edited, added or deleted."""
+    has_symlink: bool
+    """One of them is a symlink, whose time tools take from its target."""
+    is_prepared_alike: bool
+    """Both sources have the same inputs of `prepare`, or there is no `prepare`."""
+    has_generated_files: bool
+    """Either result of `prepare` has more in the checkout than a lock file."""
+
+    @property
+    def code(self) -> list[str]:
+        """The paths that are not documents."""
+        return [path for path in self.paths if not _DOCUMENT.fullmatch(posixpath.basename(path))]
+
+
+@dataclass(frozen=True, slots=True)
+class BuildTool:
+    """A tool whose cache is kept: intermediate files only, so that no program of a deleted source is run."""
+
+    name: str
+    select: Callable[[Collection[str]], Iterable[str]]
+    """Return the files of the cache among the untracked ones."""
+    is_usable: Callable[[SourceChanges], bool] = lambda changes: True
+    outdated: Callable[[SourceChanges, Iterable[str]], Iterable[str]] = lambda changes, files: ()
+    """Return those of the tracked files that must be built again although they have not changed."""
+    survives_kill: bool = False
+    """The tool never takes a half-written file for a whole one."""
+    home_folder: str = ""
+    """Set if the cache is in this folder of the home, and not in the checkout."""
+    expiry_file: str = ""
+    """A file of the home with a time in nanoseconds. The tool ignores older test results."""
+
+
+class VersionManager(NamedTuple):
+    """A program that keeps toolchains outside of the PATH."""
+
+    program: str
+    variable: str
+    """Names their folder. By default that is `default` below `parent`."""
+    parent: tuple[str, str]
+    """A variable, and its default below the home."""
+    default: str
+    shown: tuple[str, ...]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ecosystem:
     """A language with its package managers, build tools, test runners and linters."""
+
+    # Projects
+    detectors: tuple[Callable[[ProjectFiles], ProjectKind | None], ...] = ()
+    manifests: tuple[str, ...] = ()
+    """The names of the files that mark the root folder of a project."""
+    import_lists: tuple[str, ...] = ()
+    """Globs of the files that declare the packages which code imports by name."""
+    prepare_steps: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Patterns for the steps of the `prepare` that `detectors` write, each with the globs of its inputs."""
+    generated: tuple[str, ...] = ()
+    """Rules of a .gitignore for what the tools leave behind."""
+
+    # Caches
+    downloads: tuple[str, ...] = ()
+    """Globs of the folders in the home that hold downloads, and nothing that was built or installed."""
+    built_markers: Mapping[str, str] = field(default_factory=dict)
+    """For a folder of `downloads` with exceptions, the file that marks a subfolder as built."""
+    build_tools: tuple[BuildTool, ...] = ()
+
+    # Registries and mirrors
+    registries: tuple[str, ...] = ()
+    """The hosts from which the package managers download by default."""
+    queries: tuple[str, ...] = ()
+    """Ends of the paths at which a POST to a registry only reads."""
+    settings_readers: Mapping[str, Callable[[ToolSettings], None]] = field(default_factory=dict)
+    """The readers of the user's settings, never a repository's, by the name of their file."""
+    user_settings: tuple[str, ...] = ()
+    """The files that they read: below the home, or absolute."""
+    settings_variables: tuple[str, ...] = ()
+    """Each names such a file."""
+    certificate_variables: tuple[str, ...] = ()
+    """Each names a file of certificate authorities."""
+    offline_variables: Mapping[str, str] = field(default_factory=dict)
+    """Without these, the tools fail on a request although their caches have everything."""
+
+    # Toolchains
+    variables: tuple[str, ...] = ()
+    """The user's variables that a sandbox gets as they are."""
+    prefix_variables: tuple[str, ...] = ()
+    """Each names an installation, and is passed on too."""
+    home_variables: Mapping[str, str] = field(default_factory=dict)
+    """Variables that name a folder below the sandbox's home."""
+    home_programs: tuple[str, ...] = ()
+    """The folders of the home in which `prepare` installs programs."""
+    version_managers: tuple[VersionManager, ...] = ()
+    installations: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The folders that an installation needs beside `bin` and its libraries, by a file that identifies it."""
+    secrets: tuple[str, ...] = ()
+    """Globs of the files in an installation that a sandbox must see empty."""
 
     # Checks and finders
     settings_files: tuple[SettingsFile, ...] = ()

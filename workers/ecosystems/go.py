@@ -1,8 +1,67 @@
 """Go: modules, `go test`, gotestsum and the linters."""
 
-from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import RULES, BuildTool, Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.project import (
+    REPORT_FILE,
+    ProjectFiles,
+    ProjectKind,
+    Reporting,
+    joined_arguments,
+)
+from codeconvoy.workers.ecosystems.tool_settings import ASSIGNMENT, ToolSettings, read_existing
+
+_GO_SOURCES = ("GOPROXY", "GOSUMDB")
+_GO_OPTIONS = (
+    *("GOFLAGS", "GOTOOLCHAIN", "GOEXPERIMENT", "GOPRIVATE", "GONOPROXY", "GONOSUMDB", "GOINSECURE"),
+    *("GO111MODULE", "CGO_ENABLED", "CGO_CFLAGS", "CGO_LDFLAGS"),
+)
+_CACHE = ".cache/go-build"
+
+
+def _detect(files: ProjectFiles) -> ProjectKind | None:
+    if files.has("go.work"):  # ./... stops at the border of a module
+        packages = "$(go list -m -f '{{.Path}}/...')"
+        return ProjectKind("Go", "go mod download", f"go test {packages}", _report_go(packages))
+    if not files.has("go.mod"):
+        return None
+    prepare = "" if files.has("vendor/modules.txt") else "go mod download"
+    return ProjectKind("Go", prepare, "go test ./...", _report_go("./..."))
+
+
+def _report_go(packages: str) -> Reporting:
+    """Return the commands for gotestsum: `go test` itself writes no JUnit XML."""
+    command = f"gotestsum --junitfile {REPORT_FILE} -- {packages}"
+    return Reporting(
+        command, REPORT_FILE, f'{command} -run "^({joined_arguments("|")})$"', program="gotestsum"
+    )
+
+
+def _read_go(settings: ToolSettings) -> None:
+    """Read the file that `go env -w` writes, and Go's variables."""
+    path = settings.locate("GOENV", settings.locate("XDG_CONFIG_HOME", ".config") / "go/env")
+    values = dict(ASSIGNMENT.findall("".join(read_existing(path))))
+    values |= {name: value for name, value in settings.environment.items() if value}
+    settings.variables |= settings.select(values, _GO_SOURCES, _GO_OPTIONS)
+
 
 GO = Ecosystem(
+    detectors=(_detect,),
+    manifests=("go.mod",),
+    prepare_steps={
+        r"go mod download": ("go.mod", "go.sum", "go.work", "go.work.sum"),
+    },
+    downloads=("go/pkg/mod", "go/pkg/sumdb"),
+    build_tools=(
+        # Go does not know which files and services a test's subprocesses use, so its test results expire.
+        BuildTool("Go", iter, survives_kill=True, home_folder=_CACHE, expiry_file=f"{_CACHE}/testexpire.txt"),
+    ),
+    registries=("proxy.golang.org", "sum.golang.org"),
+    settings_readers={"go/env": _read_go},
+    user_settings=(".config/go/env",),
+    settings_variables=("GOENV",),
+    prefix_variables=("GOROOT",),
+    home_programs=("go/bin",),
+    installations={"pkg/tool": ("VERSION", "go.env", "api", "misc", "pkg", "src")},
     settings_files=(
         SettingsFile(
             Purpose.TESTS, "go test|gotestsum", r"[^/]*_test\.go", pattern=r"^func TestMain\(.*(?:\n+\t.*)*"

@@ -1,8 +1,140 @@
 """Java and Kotlin: Maven and Gradle."""
 
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import quote
+from xml.etree.ElementTree import Element, SubElement, fromstring, tostring
+
 from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.mirrors import basic_login
+from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Reporting, joined_arguments
+from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
+
+_GRADLE = r"(?:gradle|\./gradlew) --no-daemon"
+_COPIED = ("mirrors", "profiles", "activeProfiles", "pluginGroups")
+
+
+def _detect_maven(files: ProjectFiles) -> ProjectKind | None:
+    if not files.has("pom.xml"):
+        return None
+    maven = "./mvnw" if files.has("mvnw") else "mvn"
+    check = f"{maven} -B --offline test"
+    # dependency:go-offline misses the provider that Surefire downloads only when it runs tests.
+    # Cleaning leaves only downloads, so that the result can be reused with other sources.
+    prepare = f"{maven} -B test -Dmaven.test.failure.ignore && {maven} -B clean"
+    return ProjectKind("Maven", prepare, check, _report_maven(check))
+
+
+def _detect_gradle(files: ProjectFiles) -> ProjectKind | None:
+    if not files.has(*(f"{name}.gradle{kind}" for name in ("build", "settings") for kind in ("", ".kts"))):
+        return None
+    gradle = f"{'./gradlew' if files.has('gradlew') else 'gradle'} --no-daemon"
+    # The build cache holds the results of the tests that `prepare` has run, whatever other files they read.
+    check = f"{gradle} --offline --no-build-cache test"
+    # Gradle downloads the tests' runtime only when it runs them. The second command lets them fail.
+    prepare = f"{gradle} test --continue || {gradle} testClasses && {gradle} clean && rm -rf .gradle"
+    return ProjectKind("Gradle", prepare, check, _report_gradle(check))
+
+
+def _report_maven(check: str) -> Reporting:
+    """Return the commands for Surefire."""
+    command = f"{check} --fail-at-end"
+    recheck = f'{command} -Dsurefire.failIfNoSpecifiedTests=false -Dtest="{joined_arguments(",")}"'
+    return Reporting(command, "**/target/surefire-reports/TEST-*.xml", recheck)
+
+
+def _report_gradle(check: str) -> Reporting:
+    """Return the commands for Gradle. There is no recheck: its filter fails in a module without a match."""
+    return Reporting(f"{check} --continue", "**/build/test-results/*/TEST-*.xml", "")
+
+
+def _read_maven(settings: ToolSettings) -> None:
+    """Read the user's settings.xml and that of the Maven on the PATH."""
+    files = list(parse_maven_files(settings))
+    logins = {
+        server.findtext("id"): server_login(server)
+        for file in reversed(files)
+        for server in file.iterfind("servers/server")
+    }
+    kept = Element("settings")
+    for name in _COPIED:
+        entries: dict[str | None, Element] = {}
+        for entry in (entry for file in files for entry in file.iterfind(f"{name}/*")):
+            entries.setdefault(entry.findtext("id") or entry.text, entry)
+        SubElement(kept, name).extend(list(entries.values()))
+    for profile in kept.iterfind("profiles/profile"):
+        for properties in profile.findall("properties"):  # the usual place of signing passphrases
+            profile.remove(properties)
+    for repository in kept.iter():
+        if (url := repository.find("url")) is not None and repository.findtext("blocked") != "true":
+            url.text = settings.add_sources(url.text or "", logins.get(repository.findtext("id"), ""))
+    if files:
+        settings.files[".m2/settings.xml"] = tostring(kept, encoding="unicode")
+    for proxy in (proxy for file in files for proxy in file.iterfind("proxies/proxy")):
+        if not settings.proxy and proxy.findtext("active") != "false":
+            user, password = (quote(proxy.findtext(part, ""), safe="") for part in ("username", "password"))
+            login = f"{user}:{password}@" if user else ""
+            settings.proxy = f"http://{login}{proxy.findtext('host')}:{proxy.findtext('port', '8080')}"
+            settings.no_proxy = proxy.findtext("nonProxyHosts", "").replace("|", ",").replace("*", "")
+
+
+def parse_maven_files(settings: ToolSettings) -> Iterator[Element]:
+    """Yield each settings file, the user's first, without namespaces and with `${env.NAME}` replaced."""
+    paths = [settings.home / ".m2/settings.xml"]
+    if program := shutil.which("mvn", path=settings.environment.get("PATH", "")):
+        paths.append(Path(program).resolve().parent.parent / "conf/settings.xml")
+    for root in map(fromstring, read_existing(*paths)):
+        for element in root.iter():
+            element.tag = element.tag.rpartition("}")[2]
+            text = (element.text or "").strip().replace("${user.home}", str(settings.home))
+            element.text = re.sub(
+                r"\$\{env\.(\w+)\}", lambda name: settings.environment.get(name[1], ""), text
+            )
+        yield root
+
+
+def server_login(server: Element) -> str:
+    """Return the Authorization header for a server entry; empty if it has no login."""
+    for header in server.iterfind("configuration/httpHeaders/property"):
+        if header.findtext("name") == "Authorization":
+            return header.findtext("value", "")
+    user = server.findtext("username")
+    return basic_login(user, server.findtext("password", "")) if user else ""
+
 
 JVM = Ecosystem(
+    detectors=(_detect_maven, _detect_gradle),
+    manifests=("pom.xml", "build.gradle", "build.gradle.kts"),
+    prepare_steps={
+        # These two build in order to download. Without their last steps, they would leave outdated classes.
+        r"(mvn|\./mvnw) -B test -Dmaven\.test\.failure\.ignore && \1 -B clean": ("pom.xml", ".mvn/"),
+        rf"{_GRADLE} test --continue \|\| {_GRADLE} testClasses && {_GRADLE} clean && rm -rf \.gradle": (
+            "*.gradle",
+            "*.gradle.kts",
+            "gradle.properties",
+            "*.lockfile",
+            "*.versions.toml",
+            "gradle-wrapper.properties",
+            "buildSrc/",
+            "build-logic/",
+        ),
+    },
+    downloads=(
+        *(".m2/repository", ".m2/wrapper", ".gradle/caches/modules-*", ".gradle/wrapper"),
+        *(".ivy2/cache", ".cache/coursier"),
+    ),
+    built_markers={".m2/repository": "maven-metadata-local.xml"},
+    registries=("repo.maven.apache.org", "repo1.maven.org", "plugins.gradle.org", "services.gradle.org"),
+    settings_readers={".m2/settings.xml": _read_maven},
+    user_settings=(".m2/settings.xml",),
+    prefix_variables=("JAVA_HOME", "MAVEN_HOME", "M2_HOME", "GRADLE_HOME"),
+    installations={
+        "bin/java": ("conf", "jmods", "jre", "release"),
+        "bin/m2.conf": ("boot", "conf/logging", "conf/toolchains.xml"),
+    },
+    secrets=("conf/settings.xml",),
     settings_files=(
         SettingsFile(
             Purpose.TESTS,

@@ -3,6 +3,17 @@
 from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, SettingsFile
 
 OTHERS = Ecosystem(
+    manifests=("composer.json", "Gemfile", "mix.exs"),
+    downloads=(".cache/composer", ".nuget/packages"),
+    registries=("rubygems.org", "index.rubygems.org", "api.nuget.org"),
+    queries=("/git-upload-pack",),  # the fetch of an index that is in git
+    certificate_variables=("SSL_CERT_FILE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO"),
+    variables=("RBENV_VERSION",),
+    installations={
+        "Cellar": ("Cellar", "opt", "share"),  # Homebrew
+        "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, nodenv
+    },
+    secrets=("plugins/*/.git/config",),
     settings_files=(
         SettingsFile(Purpose.TASKS, "just|task|rake", r"\.?[Jj]ustfile|Taskfile\.ya?ml|Rakefile"),
         SettingsFile(Purpose.TESTS, "rspec|phpunit", r"\.rspec|phpunit\.xml(?:\.dist)?"),

@@ -1,9 +1,111 @@
 """Rust: Cargo, rustup, nextest and Clippy."""
 
-from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Purpose, SettingsFile
+import tomllib
+from collections.abc import Collection, Iterable
 
+import tomli_w
+
+from codeconvoy.workers.ecosystems.ecosystem import (
+    BuildTool,
+    Ecosystem,
+    Purpose,
+    SettingsFile,
+    SourceChanges,
+    VersionManager,
+)
+from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Reporting
+from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing, variable_name
+
+_CARGO_SOURCES = ("registry", "index", "local-registry", "directory")
 _TESTS, _LINTS = "cargo (?:test|nextest)", "cargo(?! test| nextest)"
+
+
+def _detect(files: ProjectFiles) -> ProjectKind | None:
+    if not files.has("Cargo.toml"):
+        return None
+    workspace = files.table("Cargo.toml", "workspace")
+    options = "--offline --workspace" if workspace and "default-members" not in workspace else "--offline"
+    return ProjectKind("Rust", "cargo fetch", f"cargo test {options}", _report_rust(files, options))
+
+
+def _report_rust(files: ProjectFiles, options: str) -> Reporting | None:
+    """Return the commands for nextest, if the project has a profile that writes a report."""
+    for profile in ("default", "ci"):
+        if path := files.table(".config/nextest.toml", "profile", profile, "junit").get("path"):
+            command = f"cargo nextest run {options} --no-fail-fast --profile {profile}"
+            has_library = any(file.endswith("src/lib.rs") for file in files.paths)
+            doctests = f" && cargo test {options} --doc" if has_library else ""  # nextest runs none
+            return Reporting(command + doctests, f"target/nextest/{profile}/{path}", command, "cargo-nextest")
+    return None
+
+
+def _read_cargo(settings: ToolSettings) -> None:
+    """Read config.toml and credentials.toml in Cargo's home, and the variables `CARGO_REGISTRIES_…`."""
+    home = settings.locate("CARGO_HOME", ".cargo")
+    values, logins = (
+        tomllib.loads(next(read_existing(home / name, home / f"{name}.toml"), ""))
+        for name in ("config", "credentials")
+    )
+    settings.add_certificates(values.get("http", {}).get("cainfo", ""))
+    settings.proxy = settings.proxy or values.get("http", {}).get("proxy", "")
+    kept = settings.select(values, (), ("alias", "net", "profile", "target"))
+    if build := settings.select(values.get("build", {}), (), ("jobs", "rustflags", "target")):
+        kept["build"] = build
+    for name, source in values.get("source", {}).items():
+        kept.setdefault("source", {})[name] = settings.select(source, _CARGO_SOURCES, ["replace-with"])
+    registries = values.get("registries", {})
+    for key, url in settings.variables_with("CARGO_REGISTRIES_").items():
+        if key.endswith("-index"):
+            registries.setdefault(key.removesuffix("-index"), {})["index"] = url
+    for name, registry in registries.items():
+        stored = (registry | logins.get("registries", {}).get(name, {})).get("token", "")
+        token = settings.environment.get(f"CARGO_REGISTRIES_{variable_name(name)}_TOKEN", stored)
+        entry = kept.setdefault("registries", {})[name] = settings.select(
+            registry, _CARGO_SOURCES, ["protocol"], token
+        )
+        if token:  # without any token, Cargo sends no request to a registry that requires one
+            entry |= {"token": "added-by-the-worker", "credential-provider": "cargo:token"}
+    if kept:
+        settings.files[".cargo/config.toml"] = tomli_w.dumps(kept)
+
+
+def _cache(untracked: Collection[str]) -> Iterable[str]:
+    profiles = [path.removesuffix(".cargo-lock") for path in untracked if f"/{path}".endswith("/.cargo-lock")]
+    names = (".fingerprint", "deps", "build", "incremental")
+    folders = tuple(f"{profile}{name}/" for profile in profiles for name in names)
+    return (path for path in untracked if path.startswith(folders))
+
+
+def _is_usable(changes: SourceChanges) -> bool:
+    return not changes.has_symlink and (changes.is_prepared_alike or not changes.has_generated_files)
+
+
+def _outdated(changes: SourceChanges, files: Iterable[str]) -> Iterable[str]:
+    """Macros and build scripts read files that Cargo does not know of, such as a folder of migrations."""
+    if all(path.endswith(".rs") for path in changes.code):
+        return ()
+    return (path for path in files if path.endswith(".rs"))
+
+
 RUST = Ecosystem(
+    detectors=(_detect,),
+    manifests=("Cargo.toml",),
+    prepare_steps={
+        r"cargo fetch(?: -q| --locked)*": ("Cargo.toml", "Cargo.lock", ".cargo/", "rust-toolchain*"),
+    },
+    downloads=(".cargo/registry", ".cargo/git"),
+    build_tools=(BuildTool("Cargo", _cache, _is_usable, _outdated, survives_kill=True),),
+    registries=("crates.io", "index.crates.io", "static.crates.io"),
+    settings_readers={".cargo/config.toml": _read_cargo},
+    user_settings=(".cargo/config.toml", ".cargo/credentials.toml"),
+    certificate_variables=("CARGO_HTTP_CAINFO",),
+    offline_variables={"CARGO_NET_OFFLINE": "true"},
+    variables=("RUSTFLAGS", "RUSTUP_TOOLCHAIN"),
+    home_programs=(".cargo/bin",),
+    version_managers=(
+        VersionManager("rustup", "RUSTUP_HOME", ("HOME", ""), ".rustup", ("toolchains", "settings.toml")),
+    ),
+    secrets=("config.toml",),
     settings_files=(
         SettingsFile(Purpose.TESTS, _TESTS, r"\.config/nextest\.toml"),
         SettingsFile(Purpose.TESTS, _TESTS, r"\.cargo/config(?:\.toml)?", pattern=r"\brunner\s*=.*"),

@@ -5,8 +5,8 @@ import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 
-from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.ecosystems.project import ProjectFiles
 
 _LEFTHOOK = re.compile(r"(?:\.|\.config/)?lefthook\.(?:ya?ml|toml|jsonc?)")
 _INNER_HUSKY = re.compile(r"[^/]+/\.husky/pre-commit")

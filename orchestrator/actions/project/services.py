@@ -7,8 +7,8 @@ from typing import Any
 
 import yaml
 
-from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.isolation.sandbox.service_presets import (
     POSTGRES_PREFIX,
     SCHEMES,

@@ -11,16 +11,17 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.isolation.toolchains.shared_files import split_entry
 from codeconvoy.workers.isolation.toolchains.toolchains import CERTIFICATE_VARIABLES
 
 HOME = Path("/home/.convoy")
 
+_OF_TOOLS = gather(lambda ecosystem: ecosystem.user_settings)
 _IN_HOME = (
     *(".claude", ".codex", ".gemini", ".agents/skills", ".config/opencode", ".aws", ".config/gcloud"),
-    *(".pip/pip.conf", ".config/pip/pip.conf", ".config/uv/uv.toml", ".npmrc", ".config/go/env", ".netrc"),
-    *(".cargo/config.toml", ".cargo/credentials.toml", ".m2/settings.xml", ".config/git/ignore"),
-    ".config/git/attributes",
+    *(".netrc", ".config/git/ignore", ".config/git/attributes"),
+    *(path for path in _OF_TOOLS if not path.startswith("/")),
 )
 _MOVED_BY = {
     ".claude": "CLAUDE_CONFIG_DIR",
@@ -30,13 +31,13 @@ _MOVED_BY = {
     ".cargo": "CARGO_HOME",
 }
 _NAMED_IN_GIT = {".config/git/ignore": "core.excludesfile", ".config/git/attributes": "core.attributesfile"}
-_OF_SYSTEM = ("/etc/claude-code", "/etc/codex", "/etc/pip.conf", "/etc/uv/uv.toml", "/etc/npmrc")
+_OF_SYSTEM = ("/etc/claude-code", "/etc/codex", *(path for path in _OF_TOOLS if path.startswith("/")))
 _NAMING_FILES = (
     *CERTIFICATE_VARIABLES,
     *("CONVOY_ROLES", "CODEX_CA_CERTIFICATE", "CLAUDE_CODE_CLIENT_CERT", "CLAUDE_CODE_CLIENT_KEY"),
     *("AWS_CA_BUNDLE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"),
-    *("GOOGLE_APPLICATION_CREDENTIALS", "PIP_CONFIG_FILE", "UV_CONFIG_FILE", "GOENV", "NETRC"),
-    *("NPM_CONFIG_USERCONFIG", "npm_config_userconfig"),
+    *("GOOGLE_APPLICATION_CREDENTIALS", "NETRC"),
+    *gather(lambda ecosystem: ecosystem.settings_variables),
 )
 _AWS_TOKEN_CACHES = ("sso/cache", "login/cache")
 """botocore fails if it can't save a token that it has renewed. A copy would miss the user's next login."""

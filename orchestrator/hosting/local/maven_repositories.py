@@ -6,8 +6,8 @@ from pathlib import Path
 from xml.etree.ElementTree import Element, ParseError
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.isolation.toolchains.maven_settings import parse_maven_files, server_login
-from codeconvoy.workers.isolation.toolchains.tool_settings import ToolSettings
+from codeconvoy.workers.ecosystems.jvm import parse_maven_files, server_login
+from codeconvoy.workers.ecosystems.tool_settings import ToolSettings
 
 _CENTRAL = "central"
 

@@ -5,11 +5,11 @@ import os
 
 from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
-from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
 from codeconvoy.orchestrator.actions.project.services import detect_services
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import stderr
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.service_presets import preset_of
 from codeconvoy.workers.tasks.checks.hooks.managers import MANAGERS

@@ -16,14 +16,9 @@ from functools import cache, partial
 from pathlib import Path
 
 from codeconvoy.schemas.events import Mode
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.ecosystem import BuildTool, SourceChanges
 from codeconvoy.workers.git.trees import changed_files
-from codeconvoy.workers.isolation.checkouts.build_tools import (
-    BUILD_TOOLS,
-    GO_CACHE,
-    GO_TEST_EXPIRY,
-    BuildTool,
-    SourceChanges,
-)
 from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest
 from codeconvoy.workers.isolation.checkouts.prepared import (
     COPIES,
@@ -42,6 +37,7 @@ from codeconvoy.workers.isolation.sandbox.directory import Directory, give
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 
+BUILD_TOOLS = gather(lambda ecosystem: ecosystem.build_tools)
 MAX_AGE_SECONDS = 7 * 24 * 3600
 """Each new base adds to the cache of an older one. After this time, one begins empty."""
 MAX_SHARE = 4
@@ -137,19 +133,17 @@ class WarmStart:
 
     def _keep(self, tools: Sequence[BuildTool], command: str, root: Path, was_killed: bool) -> None:
         tree = self.tree
-        untracked = {
-            CHECKOUT: list(_regular_files(root / CHECKOUT, "", tree.files)),
-            HOME: list(_regular_files(root / HOME, GO_CACHE)),
-        }
+        in_checkout = list(_regular_files(root / CHECKOUT, "", tree.files))
         for tool in tools:
-            part = HOME if tool.is_in_home else CHECKOUT
-            paths = set(tool.select(untracked[part], tree.files))
+            part = HOME if tool.home_folder else CHECKOUT
+            untracked = list(_regular_files(root / HOME, tool.home_folder)) if part == HOME else in_checkout
+            paths = set(tool.select(untracked))
             if not paths:
                 continue
-            if tool.is_in_home:  # Go does not know which files and services a test's subprocesses use
+            if tool.expiry_file:
                 with Directory(root / HOME) as home:
-                    home.write(GO_TEST_EXPIRY, f"{time.time_ns()}\n".encode())
-                paths.add(GO_TEST_EXPIRY)
+                    home.write(tool.expiry_file, f"{time.time_ns()}\n".encode())
+                paths.add(tool.expiry_file)
             size = sum(measure(root / part / path) for path in paths)
             if size > self.cache.max_bytes // MAX_SHARE:
                 logger.warning(
@@ -189,13 +183,10 @@ def _compare(tree: SnapshotTree, prepared: Prepared | None, build: Build) -> Sou
     paths = {*build.differing, *tree.committed.changes}
     if build.commit != store.first:
         paths.update(changed_files(store.repo, build.commit, store.first))
-    deleted = {path for path in paths if path not in tree.committed}
     if moved := tuple(f"{path}/" for path in paths if path in tree.submodules):
-        deleted.update(moved)  # it may have lost files
         paths.update(path for path in files if path.startswith(moved))
     return SourceChanges(
         paths=frozenset(paths),
-        deleted=frozenset(deleted),
         has_symlink=any(path in files and files[path].mode is Mode.SYMLINK for path in paths),
         is_prepared_alike=build.prepared == (prepared.manifest.inputs if prepared else ""),
         has_generated_files=build.has_generated_files or _has_generated_files(prepared),

@@ -10,24 +10,15 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.schemas.events import Entry
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.project import BUILD_FOLDER, REPORT_FILE
 from codeconvoy.workers.isolation.checkouts.file_table import FileTable
 from codeconvoy.workers.isolation.sandbox.places import place_for
 
 MAX_RULES_BYTES = 1024**2
 """Bytes that are read of a `.gitignore` or `.gitattributes`."""
-REPORT_FILE = ".convoy-junit.xml"
-"""A name for the report of a check that is never proposed, if an agent runs the check itself."""
-BUILD_FOLDER = ".convoy-build"
-"""A name for the build folder of a check that is never proposed."""
-_GENERATED = f"""__pycache__/
-.venv/
-/venv/
-node_modules/
-*.egg-info/
-.pytest_cache/
-.mypy_cache/
-.ruff_cache/
-.tox/
+_OF_TOOLS = "\n".join(gather(lambda ecosystem: ecosystem.generated))
+_GENERATED = f"""{_OF_TOOLS}
 .aider.chat.history.md
 .aider.input.history
 .aider.llm.history
@@ -35,7 +26,6 @@ node_modules/
 .DS_Store
 {REPORT_FILE}
 {BUILD_FOLDER}/
-.pnpm-store/
 """
 """Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""
 _OF_PEOPLE = re.compile(r"(?:^venv|(?<![^/])node_modules)(?=/)")

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from itertools import combinations
 from typing import NamedTuple
 
+from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.ignored import IgnoreRules
 from codeconvoy.workers.isolation.checkouts.names import parents_of
@@ -27,10 +28,7 @@ _TOOL_FOLDER = re.compile(
 _TOOL_MARKS = frozenset((".git", "CACHEDIR.TAG", "CMakeCache.txt", "pyvenv.cfg"))
 _BUILD_FOLDER = re.compile(r"(?:build|dist)(?:[-_].*)?|target|out|obj|site|coverage|vendor|deps|cache|te?mp")
 """These are also names of source packages, so they count only in the root folder of a project."""
-_PROJECT_FILES = (
-    *("package.json", "pyproject.toml", "setup.py", "Cargo.toml", "go.mod", "composer.json", "Gemfile"),
-    *("pom.xml", "build.gradle", "build.gradle.kts", "CMakeLists.txt", "Makefile", "mix.exs"),
-)
+_PROJECT_FILES = gather(lambda ecosystem: ecosystem.manifests)
 _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore")
 _OUTPUT_NAME = re.compile(
     r".*\.(?:py[cod]|[oad]|so|class|log|out|tmp|pid|sw[op]|bak|orig|map|min\.\w+|tsbuildinfo|db|sqlite3?|lock)"

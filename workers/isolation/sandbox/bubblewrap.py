@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.isolation.sandbox.host_view import HostView
 from codeconvoy.workers.isolation.sandbox.launcher import plan as places
 from codeconvoy.workers.isolation.sandbox.launcher.plan import STAGE
@@ -40,8 +41,7 @@ _SYSTEM_FILES = (
     *("java", "java*jdk*", "maven/m2.conf", "maven/logging", "maven/toolchains.xml", "m2.conf"),
 )
 """The files of /etc that programs need. Maven's settings.xml is left out: it may hold passwords."""
-_OFFLINE = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_offline": "true"}
-"""Variables without which the tools fail on a request, although their caches have everything."""
+_OFFLINE = dict(gather(lambda ecosystem: ecosystem.offline_variables.items()))
 
 
 def inside(directory: str, stage: str) -> str:

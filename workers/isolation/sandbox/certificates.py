@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from functools import cached_property, lru_cache
 from pathlib import Path
 
-from codeconvoy.workers.isolation.toolchains.mirrors import WebAccess
+from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
 
 JAVA_PASSWORD = "changeit"
 """Java needs one to open a trust store, though the store holds nothing secret."""

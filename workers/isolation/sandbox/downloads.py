@@ -4,12 +4,13 @@ import contextlib
 from collections import deque
 from urllib.parse import unquote, urljoin, urlsplit
 
-from codeconvoy.workers.isolation.toolchains.mirrors import WebAccess, WebOrigin
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.mirrors import WebOrigin
+from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
 
 _MAX_REDIRECTS = 1_000
 """The latest ones are remembered. A client follows each at once."""
-_QUERIES = ("/-/npm/v1/security/advisories/bulk", "/-/npm/v1/security/audits/quick", "/git-upload-pack")
-"""Ends of the paths at which a POST only reads: `npm audit`, and the fetch of an index that is in git."""
+_QUERIES = gather(lambda ecosystem: ecosystem.queries)
 
 
 class DownloadRules:

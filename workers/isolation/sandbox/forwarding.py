@@ -12,12 +12,12 @@ from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
 
+from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.isolation.sandbox.certificates import JAVA_PASSWORD, Certificates
 from codeconvoy.workers.isolation.sandbox.downloads import DownloadRules
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.isolation.sandbox.streams import Streams, join
 from codeconvoy.workers.isolation.sandbox.web_proxy import WebProxy
-from codeconvoy.workers.isolation.toolchains.mirrors import WebOrigin
 from codeconvoy.workers.isolation.toolchains.toolchains import CERTIFICATE_VARIABLES
 
 MAX_HEADER_BYTES = 16 * 1024

@@ -13,11 +13,12 @@ from urllib.parse import urlsplit
 
 import h11
 
+from codeconvoy.workers.ecosystems.mirrors import DEFAULT_PORTS, WebOrigin, login_in
 from codeconvoy.workers.isolation.sandbox.addresses import permitted_address
 from codeconvoy.workers.isolation.sandbox.certificates import Certificates
 from codeconvoy.workers.isolation.sandbox.downloads import DownloadRules
 from codeconvoy.workers.isolation.sandbox.streams import Streams, copy_stream, join
-from codeconvoy.workers.isolation.toolchains.mirrors import DEFAULT_PORTS, WebAccess, WebOrigin, login_in
+from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
 
 CONNECT_SECONDS = 20.0
 _MAX_FAILURES = 5

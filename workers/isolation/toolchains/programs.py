@@ -4,42 +4,28 @@ import contextlib
 import os
 import re
 import stat
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from pathlib import Path
 
-from codeconvoy.workers.isolation.toolchains.tool_settings import read_existing
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.python import CONDA_RECORDS
+from codeconvoy.workers.ecosystems.tool_settings import read_existing
 
 SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
 """Directories of the host that every sandbox shows."""
 _ALWAYS_SHOWN = tuple(f"{folder}/" for folder in (*SYSTEM, "/etc/alternatives"))
 MAX_SINGLE_PROGRAMS = 200
 """Programs in one directory that can be shown one by one. Each takes a mount."""
-CONDA_RECORDS = "conda-meta"
-"""Holds an environment's stored variables, and the logins of channels in its history and packages' URLs."""
 _CONDA_ENVIRONMENTS = ("", "envs/*/", "versions/*/", "versions/*/envs/*/")
 _MAX_LINKS = 40
 _PROGRAM_FOLDERS = ("bin", "sbin", "shims", "condabin")
 _LIBRARIES = ("lib", "lib64", "libexec", "include")
-_FOLDERS_BY_MARKER: Mapping[str, tuple[str, ...]] = {
-    "pkg/tool": ("VERSION", "go.env", "api", "misc", "pkg", "src"),  # Go
-    "bin/java": ("conf", "jmods", "jre", "release"),
-    "bin/m2.conf": ("boot", "conf/logging", "conf/toolchains.xml"),  # Maven
-    CONDA_RECORDS: (CONDA_RECORDS, "share", "ssl", "go", "*-conda-linux-gnu"),
-    "Cellar": ("Cellar", "opt", "share"),  # Homebrew
-    "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, nodenv
-    "bin/cmake": ("share/cmake*",),
-    "pyvenv.cfg": ("pyvenv.cfg",),
-}
-"""The folders that an installation needs in addition to `bin` and its libraries, by a file that identifies
-its kind."""
+_FOLDERS_BY_MARKER = dict(gather(lambda ecosystem: ecosystem.installations.items()))
 _HIDDEN = (
-    *(".env", ".env.*", ".netrc", ".npmrc", ".pypirc", ".git-credentials", "credentials", "credentials.*"),
-    *("config.toml", "pip.conf", "etc/npmrc", "conf/settings.xml", "*.key", "id_rsa", "id_ed25519"),
-    *("versions/*/pip.conf", "versions/*/envs/*/pip.conf", "versions/*/etc/npmrc", "plugins/*/.git/config"),
-    *(".condarc", "condarc", "pkgs/urls", "pkgs/urls.txt", "versions/*/.condarc", "versions/*/pkgs/urls*"),
-    # No secret: this hook rewrites pyenv's read-only shims after `pip install`, and would fail the command.
-    "pyenv.d/exec/pip-rehash.bash",
+    *(".env", ".env.*", ".netrc", ".git-credentials", "credentials", "credentials.*"),
+    *("*.key", "id_rsa", "id_ed25519"),
+    *gather(lambda ecosystem: ecosystem.secrets),
 )
 
 
@@ -159,7 +145,7 @@ def _base_interpreters(prefix: Path) -> Iterator[Path]:
 
 
 def _is_package(folder: Path) -> bool:
-    """Return whether a directory holds only installed packages: those of npm, or a virtual environment."""
+    """Return whether a directory holds only installed packages: node_modules, or a virtual environment."""
     is_environment = os.path.exists(folder / "pyvenv.cfg") and not os.path.exists(folder / ".git")
     return (folder.name == "node_modules" or is_environment) and not holds_home(folder)
 

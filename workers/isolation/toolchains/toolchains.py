@@ -8,16 +8,17 @@ import re
 import shutil
 import stat
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from pathlib import Path
 from xml.etree.ElementTree import ParseError
 
 from codeconvoy.schemas.events import Mode
-from codeconvoy.workers.isolation.toolchains import package_managers, python_packages
-from codeconvoy.workers.isolation.toolchains.maven_settings import read_maven
-from codeconvoy.workers.isolation.toolchains.mirrors import WebAccess, WebOrigin, basic_login
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.mirrors import WebOrigin, basic_login
+from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
+from codeconvoy.workers.isolation.toolchains import python_packages
 from codeconvoy.workers.isolation.toolchains.programs import (
     MAX_SINGLE_PROGRAMS,
     SYSTEM,
@@ -34,27 +35,15 @@ from codeconvoy.workers.isolation.toolchains.shared_files import (
     read_shared_files,
     read_shared_variables,
 )
-from codeconvoy.workers.isolation.toolchains.tool_settings import ToolSettings, read_existing
+from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
 
-CERTIFICATE_VARIABLES = (
-    *("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "PIP_CERT"),
-    *("NODE_EXTRA_CA_CERTS", "CARGO_HTTP_CAINFO"),
-)
-"""Each names a file of certificate authorities."""
+CERTIFICATE_VARIABLES = gather(lambda ecosystem: ecosystem.certificate_variables)
 _LAST_ON_PATH = ("/usr/local/bin", "/usr/bin", "/bin", str(Path(sys.executable).parent))
-_INSTALLED_IN_HOME = (".local/bin", ".cargo/bin", "go/bin")
-"""The directories in which pip, Cargo and Go put the programs that `prepare` installs."""
-_PREFIX_VARIABLES = ("JAVA_HOME", "MAVEN_HOME", "M2_HOME", "GRADLE_HOME", "GOROOT", "CONDA_PREFIX")
-_PLAIN_VARIABLES = (
-    *("LANG", "LC_ALL", "TZ", "CC", "CXX", "CFLAGS", "CXXFLAGS", "CPPFLAGS", "LDFLAGS", "RUSTFLAGS"),
-    *("RUSTUP_TOOLCHAIN", "PYENV_ROOT", "PYENV_VERSION", "RBENV_VERSION", "NODE_ENV"),
-)
+_INSTALLED_IN_HOME = (".local/bin", *gather(lambda ecosystem: ecosystem.home_programs))
+_PREFIX_VARIABLES = gather(lambda ecosystem: ecosystem.prefix_variables)
+_PLAIN_VARIABLES = ("LANG", "LC_ALL", "TZ", *gather(lambda ecosystem: ecosystem.variables))
 _CAP_SETUID = 1 << 7
-_MANAGED = (
-    ("rustup", "RUSTUP_HOME", ("HOME", ""), ".rustup", ("toolchains", "settings.toml")),
-    ("uv", "UV_PYTHON_INSTALL_DIR", ("XDG_DATA_HOME", ".local/share"), "uv/python", ("*-*",)),
-)
-"""Programs that keep toolchains outside of the PATH: name, variable, default place, and what is shown."""
+_MANAGED = gather(lambda ecosystem: ecosystem.version_managers)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,8 +73,9 @@ class Toolchains:
     def environment(self, home: str) -> dict[str, str]:
         """Return the variables, PATH included, for a sandbox whose programs have this home."""
         folders = [*(f"{home}/{name}" for name in _INSTALLED_IN_HOME), *self.search_path, *_LAST_ON_PATH]
-        variables = {"npm_config_prefix": f"{home}/.local"}
-        if "RUSTUP_HOME" in self.variables:  # otherwise even `cargo --version` writes to that directory
+        in_home = gather(lambda ecosystem: ecosystem.home_variables.items())
+        variables = {name: f"{home}/{folder}" for name, folder in in_home}
+        if "RUSTUP_HOME" in self.variables:  # otherwise even a query of the version writes to that directory
             variables["RUSTUP_AUTO_INSTALL"] = "0"
         if self.virtual_environment is not None:
             own = variables["VIRTUAL_ENV"] = f"{home}/{python_packages.ENVIRONMENT}"
@@ -189,16 +179,10 @@ def _read_settings(settings: ToolSettings) -> Iterator[str]:
     settings.variables |= {name: environment[name] for name in passed if environment.get(name)}
     for name in CERTIFICATE_VARIABLES:
         settings.add_certificates(environment.get(name, ""))
-    readers: Mapping[str, Callable[[ToolSettings], None]] = {
-        "pip.conf": package_managers.read_pip,
-        "uv.toml": package_managers.read_uv,
-        ".npmrc": package_managers.read_npm,
-        "go/env": package_managers.read_go,
-        ".cargo/config.toml": package_managers.read_cargo,
-        ".m2/settings.xml": read_maven,
-        ".netrc": _read_netrc,
-    }
-    for file, read in readers.items():
+    for file, read in (
+        *gather(lambda ecosystem: ecosystem.settings_readers.items()),
+        (".netrc", _read_netrc),
+    ):
         try:
             read(settings)
         except (ValueError, TypeError, AttributeError, configparser.Error, ParseError, netrc.NetrcParseError):
@@ -217,7 +201,7 @@ def _read_netrc(settings: ToolSettings) -> None:
 
 
 def _managed_toolchains(settings: ToolSettings) -> Iterator[Path]:
-    """Yield the toolchains that rustup and uv have installed, and set the variables that lead to them."""
+    """Yield the toolchains that version managers have installed, and set the variables that lead to them."""
     for program, variable, parent, default, patterns in _MANAGED:
         root = settings.locate(variable, settings.locate(*parent) / default)
         if shutil.which(program, path=settings.environment.get("PATH", "")):

@@ -15,9 +15,7 @@ from codeconvoy.orchestrator.actions.project.defaults import (
     read_defaults,
     render_defaults,
 )
-from codeconvoy.orchestrator.actions.project.kinds import detect_kinds
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
-from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles, ProjectKind, Reporting
 from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
@@ -39,8 +37,9 @@ from codeconvoy.orchestrator.ui.cli.init_detection import with_services_and_hook
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.ecosystems.catalog import default_inputs, detect_kinds
+from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Reporting
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import default_inputs
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.roles.factory import check_declared

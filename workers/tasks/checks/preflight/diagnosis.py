@@ -4,6 +4,8 @@ import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from codeconvoy.schemas.globs import matches
+from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.failures import (
     EXECUTABLE_REMEDY,
     NETWORK_REMEDY,
@@ -19,7 +21,7 @@ _UNKNOWN = (
     "If it works in your shell, add what the sandbox lacks to the worker's CONVOY_SANDBOX_PATHS or "
     "CONVOY_SANDBOX_VARIABLES"
 )
-_MANIFEST = re.compile(r"(?:.*/)?(?:package\.json|pyproject\.toml|setup\.(?:py|cfg))|.*requirements.*\.txt")
+_IMPORT_LISTS = gather(lambda ecosystem: ecosystem.import_lists)
 _REQUIREMENT = re.compile(r"""(?m)(?:^[ \t]*|["'])([@\w][\w./-]*) *(?=["'<>=~!;\[\r]|$)""")
 
 
@@ -55,7 +57,7 @@ def diagnose_check(
 
 def declared_packages(paths: Iterable[str], read: Callable[[str], bytes]) -> set[str]:
     """Return the names that manifests hold in the form of a dependency, also as modules."""
-    texts = (read(path).decode(errors="replace") for path in paths if _MANIFEST.fullmatch(path))
+    texts = (read(path).decode(errors="replace") for path in paths if matches(_IMPORT_LISTS, path))
     names = {name for text in texts for name in _REQUIREMENT.findall(text)}
     return names | {name.lower().replace("-", "_") for name in names}
 

@@ -4,7 +4,7 @@ import pytest
 import trustme
 
 from codeconvoy.workers.isolation.sandbox import certificates
-from codeconvoy.workers.isolation.toolchains.mirrors import WebAccess
+from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
 
 
 @pytest.mark.parametrize(

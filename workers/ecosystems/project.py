@@ -4,13 +4,27 @@ import json
 import tomllib
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from enum import IntEnum, auto
 from typing import Any
-
-import yaml
 
 from codeconvoy.schemas.errors import BadInput
 
-_PARSERS: Mapping[str, Callable[[str], Any]] = {"json": json.loads, "yaml": yaml.safe_load}
+REPORT_FILE = ".convoy-junit.xml"
+"""A name for the report of a check that is never proposed, if an agent runs the check itself."""
+BUILD_FOLDER = ".convoy-build"
+"""A name for the build folder of a check that is never proposed."""
+
+
+class Rank(IntEnum):
+    """How well a manifest shows what a project is. The lowest comes first."""
+
+    LANGUAGE = auto()
+    BUILD_SYSTEM = auto()
+    """A Python package may have CMake build its extension."""
+    TOOLING = auto()
+    """Projects in any language keep Python or Node manifests for their tools."""
+    WRAPPER = auto()
+    """A Makefile often only calls one of the others, whose `prepare` it then needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +47,7 @@ class ProjectKind:
     check: str
     """Empty if the project has no tests."""
     reporting: Reporting | None = None
+    rank: Rank = Rank.LANGUAGE
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,13 +71,20 @@ class ProjectFiles:
         Raises:
             BadInput: the file does not parse.
         """
-        text = self.text(path)
-        parse: Callable[[str], Any] = _PARSERS.get(path.rpartition(".")[2]) or tomllib.loads
+        import yaml  # slow to load, and only `convoy init` needs it here
+
+        parsers: Mapping[str, Callable[[str], Any]] = {"json": json.loads, "yaml": yaml.safe_load}
+        text, parse = self.text(path), parsers.get(path.rpartition(".")[2]) or tomllib.loads
         try:
-            found = parse(text) if text else {}
+            value = parse(text) if text else {}
         except (ValueError, RecursionError, yaml.YAMLError) as error:
             remedy = "Correct it, or give the commands with --prepare and --check"
             raise BadInput(path, f"it does not parse: {error}", remedy) from error
         for key in keys:
-            found = found.get(key) if isinstance(found, dict) else None
-        return found if isinstance(found, dict) else {}
+            value = value.get(key) if isinstance(value, dict) else None
+        return value if isinstance(value, dict) else {}
+
+
+def joined_arguments(separator: str) -> str:
+    """Return the shell expression for all arguments in one word."""
+    return f"""$(IFS='{separator}'; printf %s "$*")"""

@@ -6,11 +6,10 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
-from codeconvoy.orchestrator.actions.project.kinds import detect_kinds
-from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import from_directory, matches
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import default_inputs
+from codeconvoy.workers.ecosystems.catalog import default_inputs, detect_kinds
+from codeconvoy.workers.ecosystems.project import ProjectFiles
 
 TESTS = {"tests/test_a.py": ""}
 NODE = {"package.json": '{"scripts": {"test": "vitest run"}}'}

@@ -2,13 +2,15 @@
 
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 from urllib.parse import unquote
 
-from codeconvoy.workers.isolation.toolchains.mirrors import Mirror
+from codeconvoy.workers.ecosystems.mirrors import Mirror
 
+ASSIGNMENT = re.compile(r"(?m)^[ \t]*([^\s#;=]+)[ \t]*=[ \t]*(.*?)[ \t]*$")
 _URL = re.compile(r"https?://(?:[^\s/]*@)?[^\s,|]+")
 _LOGIN = re.compile(r"(?<=://)[^\s/]*@")
 _LOCAL_PATH = re.compile(r"(?:\A|(?<=[\s,|]))(file://)?(/[^\s,|]+)")
@@ -52,6 +54,22 @@ class ToolSettings:
             ]
         return _LOGIN.sub("", value)
 
+    def select(
+        self,
+        values: Mapping[str, Any],
+        sources: Iterable[str],
+        options: Iterable[str],
+        authorization: str = "",
+    ) -> dict[str, Any]:
+        """Return the `options` as they are and the `sources` without logins, and record those as mirrors."""
+        kept = {key: values[key] for key in options if key in values}
+        for key in sources:
+            if isinstance(value := values.get(key), list):
+                kept[key] = [self.add_sources(source, authorization) for source in value]
+            elif value:
+                kept[key] = self.add_sources(value, authorization)
+        return kept
+
     def add_certificates(self, name: str) -> None:
         """Record a file of certificate authorities, if it exists."""
         path = self.home / name.removeprefix("~/")
@@ -77,3 +95,7 @@ def read_existing(*paths: str | Path) -> Iterator[str]:
 def variable_name(name: str) -> str:
     """Return the name of an index or a registry as uv and Cargo spell it in a variable."""
     return re.sub(r"\W", "_", name).upper()
+
+
+def assignments(values: Mapping[str, str]) -> str:
+    return "".join(f"{key}={value}\n" for key, value in values.items())

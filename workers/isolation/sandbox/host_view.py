@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 
+from codeconvoy.workers.ecosystems.python import CONDA_RECORDS
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.toolchains.programs import (
-    CONDA_RECORDS,
     SYSTEM,
     directories_of,
     holds_home,

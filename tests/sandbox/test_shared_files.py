@@ -159,6 +159,12 @@ def test_a_failed_check_stops_the_job_only_with_evidence_that_it_needs_a_file(pr
     assert needed or "'app/own.ini', '.env'" in result.remedy.replace(" and ", ", ")
 
 
+def test_a_program_in_an_ignored_folder_is_to_be_installed_and_not_shared(project):
+    plant(project.root / "repo", {"local/pytest": ""})
+    commands = SnapshotCommands(project.preparations, CheckSetup(check="local/pytest"))
+    assert asyncio.run(run_preflight(commands, project.tree())).remedy.startswith("Install it with `prepare`")
+
+
 def test_the_preflight_names_a_file_that_the_output_does_not(project):
     def preflight():
         check = "test -e .env && grep -q KEY .env"

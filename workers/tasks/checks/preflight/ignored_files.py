@@ -17,7 +17,7 @@ from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.isolation.toolchains.programs import matching
 from codeconvoy.workers.isolation.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, cause_of
 
 _MAX_NAMED, _MAX_SEARCHED = 5, 5_000
 _NO_FILE = re.compile(r"(?i)no such file|ENOENT|not ?found|n[o']t exist|(?:not|n't) (?:find|open) ")
@@ -70,10 +70,10 @@ def _explain(
     nearby = [path for path in _nearby_paths(tree, setup.directory) if is_lacking(path)]
     dotenv = next(filter(_DOTENV.fullmatch, nearby), "")
     has_passing_tests = outcome.tests_passed or (report is not None and report.tests > len(report.failed))
-    if not needed and dotenv and checked.executed and not has_passing_tests:
-        needed = dotenv if _loads_dotenv(tree, setup.check) else ""
-    if needed:
-        cause = checked.reason.splitlines()[0].partition(": ")[2]
+    if not needed and dotenv and not has_passing_tests and _loads_dotenv(tree, setup.check):
+        needed = dotenv
+    if needed and checked.executed:  # otherwise the cause is known, such as a program in an ignored .venv
+        cause = cause_of(outcome)
         reason = f"the check needs the ignored file {needed}, which a checkout lacks: {cause}"
         return replace(checked, executed=False, checks_nothing=False, reason=reason, remedy=sharing(needed))
     if not nearby:

@@ -32,11 +32,18 @@ class Unavailable(ConvoyError):
         """Seconds within which a retry may succeed; None if unknown."""
 
 
-class Unlimited(Unavailable):
+class NoSandbox(Unavailable):
+    """This machine can't make a sandbox."""
+
+    def __init__(self, reason: str, remedy: str) -> None:
+        super().__init__("Sandbox", reason, remedy)
+
+
+class Unlimited(NoSandbox):
     """A sandbox can't set one of its limits here."""
 
     def __init__(self, limits: tuple[str, ...], remedy: str) -> None:
-        super().__init__("Sandbox", f"no limit can be set here on: {', '.join(limits)}", remedy)
+        super().__init__(f"no limit can be set here on: {', '.join(limits)}", remedy)
         self.limits = limits
 
 

@@ -6,6 +6,8 @@ import msgspec
 
 from codeconvoy.schemas.services import ServiceSpec
 
+FLAKY_CHECK = "the check has failed and then passed on the same files"
+
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Base of the gate's records: immutable, by keyword only."""
@@ -95,6 +97,8 @@ class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The end of the output of a failed check."""
     is_fresh: bool = False
     """The run that has passed has reused nothing but downloads."""
+    cause: str = ""
+    """One line that explains the failure. In old records it is the last line of `output`."""
 
 
 class CheckOutcome(StrEnum):

@@ -13,6 +13,9 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.schemas.votes import PERSON
 
@@ -280,9 +283,9 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """A shell command that installs what the project depends on. It runs with the internet and without keys,
     once for each content of `prepare_inputs`. Coding agents, tests and the check find its results in their
     checkouts."""
-    check: str = ""
-    """A shell command, run on the final tree in the sandbox; its exit status decides the job. A job file
-    may give a mapping of names to commands, which run side by side."""
+    check: ProjectCheck = ""
+    """A shell command, run on the final tree in the sandbox; its exit status decides the job. Or a
+    mapping of names to commands, which run side by side."""
     test_command: str = "{python} -m unittest {path}"
     """The command that runs one test file; `{python}` and `{path}` are filled in."""
     test_directory: str = "tests/convoy"

@@ -1,22 +1,20 @@
-"""A check that consists of several named commands, as one line for a shell.
-
-Records hold that line. So agents, people and `convoy shell` can run it like any other check, one command
-after the other, while workers take it apart and run its commands side by side.
-"""
+"""A project's check: one shell command, or a table of named commands that workers run side by side."""
 
 import re
 import shlex
 from collections.abc import Mapping
 
+from codeconvoy.schemas.deprecated.packed_checks import unpack_check
 from codeconvoy.schemas.errors import BadInput
 
 MAX_COMMANDS = 32
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
-_VARIABLE = "CONVOY_CHECK="
+
+ProjectCheck = str | dict[str, str]
 
 
-def join_checks(commands: Mapping[str, object]) -> str:
-    """Return the line for the table `check` of a job file or a convoy.toml.
+def validate_named_checks(commands: Mapping[str, object]) -> None:
+    """Validate the table `check` of a job file or a convoy.toml.
 
     Raises:
         BadInput: a name or a command is invalid, or there are none or too many.
@@ -28,20 +26,22 @@ def join_checks(commands: Mapping[str, object]) -> str:
         if not (isinstance(name, str) and _NAME.fullmatch(name)):
             remedy = "Use up to 40 letters, digits, dashes and underscores"
             raise BadInput("check", f"{name!r} can't name a command", remedy)
-        if not isinstance(command, str) or not command.strip():
+        if not isinstance(command, str) or not command.strip() or "\0" in command:
             raise BadInput(f"check.{name}", f"{command!r} is not a command", "Give a shell command as text")
-    return " && ".join(f"{_VARIABLE}{name} sh -c {shlex.quote(str(one))}" for name, one in commands.items())
 
 
-def split_check(line: str) -> dict[str, str]:
+def check_commands(check: ProjectCheck) -> dict[str, str]:
     """Return the commands of a check by name. A plain check is one command with an empty name."""
-    if line.startswith(_VARIABLE):
-        try:
-            words = shlex.split(line)
-            names = (word.removeprefix(_VARIABLE) for word in words[::5])
-            commands = dict(zip(names, words[3::5], strict=True))
-            if join_checks(commands) == line:
-                return commands
-        except (ValueError, BadInput):  # somebody's own line that only begins like ours
-            return {"": line}
-    return {"": line}
+    return check if isinstance(check, dict) else unpack_check(check) or {"": check}
+
+
+def is_same_check(first: ProjectCheck, second: ProjectCheck) -> bool:
+    """Compare two checks, one of which may come from an old record."""
+    return check_commands(first) == check_commands(second)
+
+
+def shell_line(check: ProjectCheck) -> str:
+    """Return the line with which a person or an agent runs a check's commands, one after the other."""
+    if isinstance(check, str):
+        return check
+    return " && ".join(f"sh -c {shlex.quote(command)}" for command in check.values())

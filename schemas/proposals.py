@@ -21,6 +21,9 @@ from codeconvoy.schemas.gate_records import (
 )
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.merge_rules import needs_check
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.votes import Approval, HeldProposal
 
@@ -62,7 +65,7 @@ class WorkspaceOpened(
     commit: str
     branch: str
     """The branch to which all changes are published."""
-    check: str = ""
+    check: ProjectCheck = ""
     """A command that decides whether the result is good; empty: none."""
     files: tuple[Listed, ...]
     part: int = 0

@@ -98,6 +98,8 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """Nothing was run: the same files have passed before."""
     earlier_failure: str = ""
     """The cause with which a check that has passed has failed on the same files before."""
+    cause: str = ""
+    """One line that explains why a preflight's check `is_red`."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

@@ -11,6 +11,7 @@ from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverride
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
+from codeconvoy.schemas.named_checks import ProjectCheck, shell_line
 from codeconvoy.schemas.proposals import MergeTry, Terms
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
 from codeconvoy.schemas.services import ServiceSpec
@@ -95,7 +96,7 @@ class TrialWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     held: HeldProposal
     untested: HeldProposal
     """The same proposal without those tests."""
-    command: str
+    command: ProjectCheck
     prepare: str = ""
 
 
@@ -136,7 +137,7 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     repository: str
     ref: str
     branch: str
-    check: str
+    check: ProjectCheck
     files: tuple[str, ...]
     """Globs of the job's files."""
     exclude: tuple[str, ...]
@@ -171,7 +172,7 @@ class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
 class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckWork"):
     """Run the check command on the newest snapshot."""
 
-    command: str
+    command: ProjectCheck
     prepare: str = ""
     """The job's `prepare` command."""
     is_preflight: bool = False
@@ -323,7 +324,7 @@ class Task(_Part, frozen=True, kw_only=True):
     @property
     def command(self) -> str:
         """The check or test command that the task runs; empty if it is an agent's or git's."""
-        return self.work.command if isinstance(self.work, CheckWork | RunWork | TrialWork) else ""
+        return shell_line(self.work.command) if isinstance(self.work, CheckWork | RunWork | TrialWork) else ""
 
     @property
     def review(self) -> ReviewWork | None:

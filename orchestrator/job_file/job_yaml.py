@@ -18,7 +18,9 @@ from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JobSpec
-from codeconvoy.schemas.named_checks import join_checks
+from codeconvoy.schemas.named_checks import (
+    validate_named_checks,
+)
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 
 MAX_BYTES = MAX_RECORD_BYTES // 2
@@ -72,7 +74,7 @@ def as_spec(raw: object) -> JobSpec:
     if checked.get("until"):
         checked = {"deadline_seconds": CAMPAIGN_SECONDS, **checked}
     if isinstance(named := checked.get("check"), dict):
-        checked = {**checked, "check": join_checks(named)}
+        validate_named_checks(named)
     try:
         return decoding.convert(checked, JobSpec)
     except msgspec.ValidationError as error:

@@ -34,12 +34,15 @@ from codeconvoy.schemas.job_spec import (
     TaskSpec,
 )
 from codeconvoy.schemas.messages import new_rule
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
-from codeconvoy.workers.isolation.sandbox.service_presets import service_problems
+from codeconvoy.workers.isolation.services.presets import service_problems
 
 DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
 """What may settle a conflict for which no person came."""
@@ -95,7 +98,7 @@ def spec_of_goals(
     goals: Sequence[str],
     agents: Sequence[str],
     *,
-    check: str = "",
+    check: ProjectCheck = "",
     prepare: str = "",
     usd: float = 0,
     workspace: str = "",
@@ -197,7 +200,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _hooks(spec, roles)
 
 
-def check_reporting(check: str, report: str, recheck: str, directory: str) -> None:
+def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: str) -> None:
     """Check a job's `check_report` and `recheck`.
 
     Raises:

@@ -53,14 +53,14 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
 
 
 def after_check(
-    gate: GateState, head: int, output: str = "", *, has_passed: bool, is_fresh: bool = False
+    gate: GateState, head: int, output: str = "", cause: str = "", *, has_passed: bool, is_fresh: bool = False
 ) -> GateState:
     """Return the gate after a snapshot was found green or red."""
     if has_passed:
         return _on_pass(gate, head, is_fresh)
     if head < max(gate.green or 0, gate.red or 0):
         return gate
-    return replace(gate, red=head, red_output=last_lines(output, MAX_REASON_CHARS))
+    return replace(gate, red=head, red_output=last_lines(output, MAX_REASON_CHARS), red_cause=cause)
 
 
 def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Workspace:
@@ -69,7 +69,7 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
     if base is None or base.gate is None:
         return workspace
     if isinstance(record, GateConfigured):
-        unchecked = replace(gate, red=None, red_output="")
+        unchecked = replace(gate, red=None, red_output="", red_cause="")
         return replace(workspace, base=replace(base, gate=record.settings), gate=unchecked)
     if not 0 <= record.head <= workspace.changes:
         return workspace
@@ -79,7 +79,7 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
 def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, timestamp: int) -> GateState:
     match record:
         case HeadChecked(head=head, passed=passed, output=output):
-            return after_check(gate, head, output, has_passed=passed, is_fresh=record.is_fresh)
+            return after_check(gate, head, output, record.cause, has_passed=passed, is_fresh=record.is_fresh)
         case CheckBegun(run_id=run_id, head=head, tasks=tasks, step=step):
             # A worker that has died leaves its runs behind.
             others = (run for run in gate.running if run.step == step and run.run_id != run_id)
@@ -98,5 +98,5 @@ def _on_pass(gate: GateState, head: int, is_fresh: bool) -> GateState:
     if is_fresh:
         gate = replace(gate, fresh=max(head, gate.fresh or 0))
     if gate.red is not None and gate.red <= head:
-        gate = replace(gate, red=None, red_output="")
+        gate = replace(gate, red=None, red_output="", red_cause="")
     return replace(gate, green=max(head, gate.green or 0))

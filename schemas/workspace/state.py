@@ -5,6 +5,9 @@ import msgspec
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.events import Entry, Strategy, Tried
 from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, MergeTry, Terms
 from codeconvoy.schemas.results import Published
@@ -74,7 +77,7 @@ class Base(_State, frozen=True, kw_only=True):
     ref: str
     commit: str
     branch: str
-    check: str
+    check: ProjectCheck
     missing: int
     """The number of parts of the base tree that have not arrived. Nothing lands until it is 0."""
     prepare: str | None = None
@@ -139,6 +142,8 @@ class GateState(_State, frozen=True, kw_only=True):
     """The tests that had failed on the last such tree, if the check writes a report."""
     fresh: int | None = None
     """The last change whose snapshot has passed a run that reused nothing but downloads."""
+    red_cause: str = ""
+    """One line that explains `red_output`; empty in old logs."""
 
     def is_green_at(self, change: int) -> bool:
         """Return whether this change is `green`, and its snapshot has not failed the check since."""

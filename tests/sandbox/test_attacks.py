@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox import command_run
-from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.sandbox.attacks import LIMITS, PRELUDE, ROOMY, Attack, attacks_on_host
 from tests.sandbox.canaries import plant
 from tests.support.directories import copy_of
+from tests.support.sandboxed import run_sandboxed
 
 
 @pytest.fixture(scope="module")
@@ -33,8 +33,8 @@ def written(attack: Attack, directory: Path, facts: dict[str, object]) -> Path:
 
 
 def run(checkout: Path, limits: Limits) -> CommandOutcome:
-    outcome = asyncio.run(command_run.run([sys.executable, "attack.py"], copy_of(checkout), limits))
-    assert (outcome.sandbox, outcome.unset_limits) == ("bubblewrap", ()), outcome.output_tail.decode()
+    outcome = asyncio.run(run_sandboxed([sys.executable, "attack.py"], copy_of(checkout), limits))
+    assert (outcome.sandbox, outcome.unset_limits) == ("bubblewrap", ()), outcome.output
     return outcome
 
 
@@ -45,8 +45,8 @@ def test_the_host_is_out_of_reach(attack: Attack, facts: dict[str, object], tmp_
     )
     assert b"REACHED" in control.stdout, f"it proves nothing: {control}"
     outcome = run(written(attack, tmp_path / "tree", facts), Limits(wall_seconds=60))
-    assert b"REACHED" not in outcome.output_tail
-    assert str(facts["secret"]).encode() not in outcome.output_tail
+    assert "REACHED" not in outcome.output
+    assert str(facts["secret"]) not in outcome.output
 
 
 @pytest.mark.parametrize("attack", LIMITS, ids=lambda attack: attack.name)
@@ -54,5 +54,5 @@ def test_limits_hold_for_all_that_a_command_does(attack: Attack, tmp_path: Path)
     assert attack.limits is not None
     checkout = written(attack, tmp_path / "tree", {})
     control = run(checkout, ROOMY)
-    assert b"REACHED" in control.output_tail, f"it proves nothing: {control}"
-    assert b"REACHED" not in run(checkout, attack.limits).output_tail
+    assert "REACHED" in control.output, f"it proves nothing: {control}"
+    assert "REACHED" not in run(checkout, attack.limits).output

@@ -10,14 +10,14 @@ from codeconvoy.orchestrator.actions.project.kinds import detect_kinds
 from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
 from codeconvoy.workers.isolation.checkouts import build_caches
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import read_commit
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.git_repos import commit
 from tests.support.preparing import Project
 
@@ -123,7 +123,7 @@ class RealProject(Project):
         for path, text in (edits or {}).items():
             tree = tree.changed({path: None}) if text is None else tree.with_file(path, text.encode())
         ended = run(self, check or self.kind.check, tree, prepare=self.kind.prepare, **options)
-        return ended.exit_code == 0, output_of(ended)
+        return ended.exit_code == 0, ended.output
 
 
 @pytest.mark.cmake

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox import command_run
-from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.support.directories import copy_of
+from tests.support.sandboxed import run_sandboxed
 
 UNITTEST = "{python} -m unittest test_it.py"
 PYTEST = "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {python} -m pytest -q test_it.py"  # plugins take long to load
@@ -34,14 +34,14 @@ FORGED = {
 
 def run(command: str, checkout: Path, *, tests: bool = True) -> CommandOutcome:
     line = command.replace("{python}", sys.executable)
-    return asyncio.run(command_run.run(line, copy_of(checkout), Limits(wall_seconds=60), tests=tests))
+    return asyncio.run(run_sandboxed(line, copy_of(checkout), Limits(wall_seconds=60), needs_tests=tests))
 
 
 @pytest.mark.parametrize("command", [UNITTEST, PYTEST, f"({UNITTEST}) && {PYTEST}"])
 def test_honest_tests_pass_and_are_counted(command: str, tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(f"{GOOD}    def test_that(self): pass\n")
     outcome = run(command, tmp_path)
-    assert outcome.exit_code == 0, outcome.output_tail.decode()
+    assert outcome.exit_code == 0, outcome.output
     assert outcome.tests_passed == (4 if "&&" in command else 2)
 
 
@@ -86,13 +86,13 @@ def test_a_report_can_not_be_taken_back(tmp_path: Path) -> None:
 def test_a_check_whose_tests_did_not_end_fails(command: str, name: str, tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(BAD)
     (tmp_path / name).write_text("import os; os._exit(0)")
-    outcome = run(f"{command} || exit 7", tmp_path, tests=False)
+    outcome = run(f"{command} || exit 7", tmp_path)
     assert outcome.exit_code == (7 if (name, command) == ("pytest.py", UNITTEST) else 1)
 
 
 def test_a_check_need_not_run_tests(tmp_path: Path) -> None:
     for command in ("true", "{python} -m pytest --version"):
-        assert run(command, tmp_path, tests=False).exit_code == 0
+        assert run(command, tmp_path).exit_code == 0
         assert run(command, tmp_path).exit_code == 1
 
 
@@ -109,4 +109,4 @@ def test_tests_may_run_tests_that_fail(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(PLAIN + "".join(f"        {step}\n" for step in steps))
     for command in (UNITTEST, PYTEST):
         outcome = run(command, tmp_path)
-        assert (outcome.exit_code, outcome.tests_passed) == (0, 1), outcome.output_tail.decode()
+        assert (outcome.exit_code, outcome.tests_passed) == (0, 1), outcome.output

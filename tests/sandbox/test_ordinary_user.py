@@ -9,10 +9,10 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox.command_run import run
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from tests.support.git_repos import repository
 from tests.support.ordinary_user import UID
+from tests.support.sandboxed import run_sandboxed
 
 ORDINARY = (sys.executable, "-m", "tests.support.ordinary_user")
 
@@ -81,11 +81,11 @@ def test_an_unsandboxed_worker_runs_commands_where_keyctl_is_refused() -> None:
     """A sandbox stands for the container: like Docker's default filter, it refuses keyctl and namespaces."""
     worker = """
 import asyncio
-from codeconvoy.workers.isolation.sandbox import command_run, limits, policy
+from codeconvoy.workers.isolation.sandbox import limits, policy
 lenient = policy.SandboxPolicy(unsandboxed=True)
-outcome = asyncio.run(command_run.run("echo ran", str, limits.Limits(), policy=lenient, tests=False))
-print(outcome.sandbox, outcome.output_tail.decode())
+outcome = asyncio.run(run_sandboxed("echo ran", str, limits.Limits(), policy=lenient))
+print(outcome.sandbox, outcome.output)
 """
     source = [str(Path(__file__).parents[2])]
-    outcome = asyncio.run(run([sys.executable, "-c", worker], str, Limits(), read_only=source, tests=False))
-    assert outcome.output_tail.split() == [b"unsandboxed", b"ran"]
+    outcome = asyncio.run(run_sandboxed([sys.executable, "-c", worker], str, Limits(), read_only=source))
+    assert outcome.output.split() == ["unsandboxed", "ran"]

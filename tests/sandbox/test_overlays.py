@@ -14,12 +14,12 @@ import pytest
 from codeconvoy.workers.isolation.checkouts import prepared
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.sandbox import opened_files
 from codeconvoy.workers.isolation.sandbox.limits import OVERLAY_FILES, Limits
 from codeconvoy.workers.isolation.sandbox.namespaces import Namespaces
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from tests.support.checkout_world import CheckoutWorld, shell
 from tests.support.fleets import until
 from tests.support.git_repos import repository

@@ -12,10 +12,10 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts import prepared, prepared_cache
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.namespaces import Namespaces
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from tests.support.preparing import Project, plant
 
 FILES = {"uv.lock": b"1\n", "src/a.py": b"good\n", "b.py": b"b\n", ".gitignore": b"deps/\n*.so\n"}

@@ -9,11 +9,11 @@ import threading
 import pytest
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.isolation.checkouts import preparation
 from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.sandbox import addresses
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands import preparation
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.preparing import Project, plant

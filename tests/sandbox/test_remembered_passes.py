@@ -12,23 +12,22 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.named_checks import join_checks
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts import preparation
 from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
-from codeconvoy.workers.isolation.checkouts.passes import VALID_SECONDS, Reuse
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, read_commit
 from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
 from codeconvoy.workers.tasks.checks import whole_check
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands import preparation
+from codeconvoy.workers.tasks.checks.commands.passes import VALID_SECONDS, Reuse
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 from tests.support.checkout_world import collect
 from tests.support.git_repos import repository
@@ -48,7 +47,7 @@ def project(tmp_path: Path) -> Project:
 def check(
     project, command, tree=None, reuse=Reuse.SAME_TREE, stops_early=False, job="", fresh=False, **setup
 ):
-    line = command if isinstance(command, str) else join_checks(command)
+    line = command if isinstance(command, str) else dict(command)
     commands = SnapshotCommands(
         project.preparations, CheckSetup(check=line, **setup), job_id=job, is_fresh=fresh
     )
@@ -141,7 +140,7 @@ def test_only_the_jobs_own_run_without_caches_replaces_a_fresh_one(project: Proj
 
 
 def test_a_fresh_check_installs_once_for_all_of_its_commands(project: Project) -> None:
-    setup = CheckSetup(check=join_checks({"one": "true", "two": "true"}), prepare="true")
+    setup = CheckSetup(check=dict({"one": "true", "two": "true"}), prepare="true")
     commands = SnapshotCommands(project.preparations, setup, is_fresh=True)
     assert asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE)).is_fresh
     assert commands.log.content().count(b"[prepare runs") == 1
@@ -175,14 +174,14 @@ def test_an_outdated_install_blames_no_agent(project: Project) -> None:
 
 def test_the_first_failure_stops_a_command_that_runs_beside_it(project: Project) -> None:
     ended = check(project, {"slow": "sleep 9999", "lint": "echo unused import; exit 3"}, stops_early=True)
-    assert (ended.exit_code, ended.timed_out, output_of(ended)) == (3, False, "[lint failed]\nunused import")
+    assert (ended.exit_code, ended.timed_out, ended.output) == (3, False, "[lint failed]\nunused import")
     assert ended.is_incomplete
 
 
 @pytest.mark.parametrize("broken", ["no-such-linter .", "if lint"])
 def test_the_preflight_finds_a_command_that_cannot_start_among_others(project: Project, broken: str) -> None:
     test = "import unittest\nclass T(unittest.TestCase):\n    def test(self): pass\n"
-    line = join_checks({"lint": broken, "unit": "python3 -m unittest test_a", "red": "seq 9999; false"})
+    line = dict({"lint": broken, "unit": "python3 -m unittest test_a", "red": "seq 9999; false"})
     commands = SnapshotCommands(project.preparations, CheckSetup(check=line))
     found = asyncio.run(run_preflight(commands, project.tree().with_file("test_a.py", test.encode())))
     assert not found.executed and found.reason.startswith("the check can't start")
@@ -192,9 +191,7 @@ def test_the_quickest_command_starts_first(project: Project, monkeypatch: pytest
     monkeypatch.setattr(whole_check, "MIN_AT_ONCE", 1)
     monkeypatch.setattr(os, "cpu_count", lambda: 1)
     check(project, {"slow": "true"})
-    commands = SnapshotCommands(
-        project.preparations, CheckSetup(check=join_checks({"slow": "true", "new": ":"}))
-    )
+    commands = SnapshotCommands(project.preparations, CheckSetup(check=dict({"slow": "true", "new": ":"})))
     asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE))
     assert commands.log.content().startswith(b"=== new on the base commit")
 
@@ -204,7 +201,7 @@ def test_one_command_writes_the_report_in_which_the_others_count_as_tests(projec
     assert ([*map(str, report.passed)], [*map(str, report.failed)]) == (["a::adds"], ["check::lint"])
     assert check(project, {"lint": "true", "test": REPORT}, check_report="junit.xml").exit_code == 0
     without = check(project, {"lint": "true"}, check_report="junit.xml")
-    assert without.exit_code == 1 and "none of its commands wrote a report" in output_of(without)
+    assert without.exit_code == 1 and "none of its commands wrote a report" in without.output
 
 
 def gate_with(tmp_path: Path, prepare: str, content: bytes):

@@ -12,14 +12,14 @@ from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
 from codeconvoy.workers.isolation.sandbox import services as services_module
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.command_run import run
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.isolation.sandbox.service_presets import MAX_SERVICES
-from codeconvoy.workers.isolation.sandbox.services import SandboxServices
+from codeconvoy.workers.isolation.services.presets import MAX_SERVICES
+from codeconvoy.workers.isolation.services.running import SandboxServices
 from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
+from tests.support.sandboxed import run_sandboxed
 from tests.support.waits import WAIT_SECONDS
 
 LIMITS = replace(FOR_CHECKOUTS, wall_seconds=WAIT_SECONDS)
@@ -34,13 +34,13 @@ def python(code):
 
 
 def beside(command, services, limits=LIMITS, **options):
-    return run(command, None, limits, tests=False, services=services, **options)
+    return run_sandboxed(command, None, limits, services=services, **options)
 
 
 def output(command, services):
     outcome = asyncio.run(beside(command, services))
     assert outcome.exit_code == 0, outcome
-    return outcome.output_tail.decode().strip()
+    return outcome.output
 
 
 def test_the_input_of_a_service_is_no_pipe():
@@ -60,7 +60,7 @@ def test_each_sandbox_has_a_postgres_of_its_own_on_the_same_port():
         return await asyncio.gather(*(beside(command, {"postgres": service}) for _ in range(2)))
 
     for outcome in asyncio.run(together()):
-        assert outcome.output_tail.decode().splitlines() == ['o\'brien|my "shop"|5432', "0"]
+        assert outcome.output.splitlines() == ['o\'brien|my "shop"|5432', "0"]
 
 
 @pytest.mark.postgres
@@ -80,7 +80,7 @@ SQL_USER=pg_reserved\nPGDATABASE=template1\nBROKEN=postgres://a:[b@localhost/c\n
     services = {"postgres": ServiceSpec(variables={"TEST_DB_NAME": "tests"})}
     policy = SandboxPolicy(Toolchains(shared_files=files))
     outcome = asyncio.run(beside(f"psql -U ann shop -Atc '{sql}'", services, policy=policy))
-    assert outcome.output_tail.decode().split() == ["ann", "bob", "postgres", "shop", "sums", "tests"]
+    assert outcome.output.split() == ["ann", "bob", "postgres", "shop", "sums", "tests"]
 
 
 def test_redis_takes_the_port_and_the_password_of_its_url():
@@ -100,7 +100,7 @@ def test_services_start_in_their_order_and_may_leave_a_daemon():
         for n in reversed(range(MAX_SERVICES))
     }
     outcome = asyncio.run(beside("cat /tmp/order; exit 5", services))
-    assert (outcome.exit_code, outcome.output_tail.split()) == (5, b"7 6 5 4 3 2 1 0".split())
+    assert (outcome.exit_code, outcome.output.split()) == (5, ["7", "6", "5", "4", "3", "2", "1", "0"])
 
 
 @pytest.mark.parametrize(("end", "status"), [("exit 4", 4), ("true", 0)])
@@ -162,15 +162,14 @@ def test_what_a_service_writes_to_the_checkout_stays_with_it():
         start="cp a.txt /tmp/seen; echo x | tee a.txt dump; sleep 1000", ready="test -s dump"
     )
     outcome = asyncio.run(
-        run(
+        run_sandboxed(
             "ls; cat a.txt /tmp/seen",
             lambda checkout: (checkout / "a.txt").write_text("old\n"),
             LIMITS,
-            tests=False,
             services={"db": service},
         )
     )
-    assert outcome.output_tail.split() == [b"a.txt", b"old", b"old"]
+    assert outcome.output.split() == ["a.txt", "old", "old"]
 
 
 def test_services_count_against_the_memory_of_their_sandbox():

@@ -16,7 +16,7 @@ from codeconvoy.workers.isolation.toolchains.shared_files import (
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.ignored_files import find_used_files
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.preparing import Project, plant
 
 SECRET = "canary-4711-of-ann"
@@ -56,7 +56,7 @@ def test_services_and_the_command_beside_them_have_the_shared_files(project):
     service = ServiceSpec(start="cat .env > /tmp/seen; touch /tmp/up; sleep 1000", ready="ls /tmp/up")
     commands = SnapshotCommands(project.preparations, CheckSetup(services={"db": service}))
     outcome = asyncio.run(commands.run("cat .env /tmp/seen", project.tree(), 200))
-    assert output_of(outcome) == (DOTENV * 2).strip()
+    assert outcome.output == (DOTENV * 2).strip()
 
 
 def test_a_file_outside_the_clone_needs_a_name_and_replaces_no_tracked_file(project):

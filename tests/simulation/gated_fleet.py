@@ -25,7 +25,6 @@ from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
@@ -36,7 +35,7 @@ from tests.simulation.loop import SimulationLoop
 from tests.simulation.plans import NEW_FILES, WORKSPACE, Plan, plan_of
 from tests.simulation.process import SimProcess
 from tests.simulation.world import CODEC, Engines
-from tests.support.gate_world import report_of
+from tests.support.gate_world import report_of, runner_with
 
 OUTAGE = "outage"
 
@@ -133,7 +132,7 @@ class GatedFleet(SimFleet):
             return executor
         checks = RecordedChecks(StubChecker(self, handlers.workspaces), handlers.writer)
         gate = Gate(handlers.files, handlers.records, checks, self.random.choice((1, 1, 3)))
-        return GateTasks(gate, handlers.workspaces, executor)
+        return runner_with(gate, handlers.workspaces, executor)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import nullcontext
+from types import SimpleNamespace
 from typing import Any
 
 from msgspec.structs import replace
@@ -9,13 +11,14 @@ from msgspec.structs import replace
 from codeconvoy.schemas.gate_records import CheckOutcome, GateSettings, HeadChecked
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.schemas.workspace.state import GateState
-from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest
+from codeconvoy.workers.tasks.checks.executor import RunnerTasks
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
@@ -35,7 +38,7 @@ class GateWorld(TaskWorld):
         """Called in each run. Its result, if any, replaces the check's."""
         self._has_report = has_report
         self.gate = Gate(self.files, self.log, RecordedChecks(self, self.writer), width)
-        self.executor = GateTasks(self.gate, self.log, self.merger)
+        self.executor = runner_with(self.gate, self.log, self.merger)
         if not _failures(files):  # as a preflight does
             self.log.add(self.record(HeadChecked(head=0, passed=True), ""))
 
@@ -92,6 +95,20 @@ class GateWorld(TaskWorld):
             report if self._has_report else None,
             is_fresh=request.is_fresh,
         )
+
+
+def runner_with(gate, workspaces, stub) -> RunnerTasks:
+    """Return the runner's executor with a real gate, and with a stub executor in place of the sandboxes."""
+
+    def execute(task, work):
+        return stub.execute(task)
+
+    def propose(task, snapshot, result):
+        return Proposed(snapshot=snapshot, terms=task.terms, result=result, agent_id="", role=task.role)
+
+    sandboxed = dict.fromkeys(("test", "trial", "check", "find"), execute)
+    others = {"close": stub.close, "recording": lambda task: nullcontext(), "propose": propose}
+    return RunnerTasks(gate, workspaces, SimpleNamespace(**sandboxed, **others))
 
 
 def report_of(failed: Iterable[str], passed: Iterable[str] = ()) -> JunitReport:

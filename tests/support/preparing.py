@@ -9,7 +9,6 @@ from pathlib import Path
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
@@ -20,7 +19,8 @@ from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.checkout_world import CheckoutWorld
 
 
@@ -100,5 +100,5 @@ class Project:
         """Return the output of a command that must succeed."""
         commands = SnapshotCommands(self.preparations, CheckSetup(prepare=prepare, prepare_inputs=inputs))
         outcome = asyncio.run(commands.run(command, tree or self.tree(), 200))
-        assert outcome.exit_code == 0, output_of(outcome)
-        return output_of(outcome)
+        assert outcome.exit_code == 0, outcome.output
+        return outcome.output

@@ -8,6 +8,9 @@ from collections.abc import Iterable
 import pygit2
 
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.named_checks import (
+    is_same_check,
+)
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.merged import conflicting_paths, is_merged
@@ -58,7 +61,7 @@ def why_unfit(base: Base, asked: Base) -> str:
     A job without a check may join a workspace with one. Its agents are then held to that check, which needs
     the same preparation and directory.
     """
-    if asked.check and asked.check != base.check:
+    if asked.check and not is_same_check(asked.check, base.check):
         return f"the check differs from that of {base.branch}"
     if (asked.prepare or base.check) and base.prepare not in (None, asked.prepare):
         return f"`prepare` differs from that of {base.branch}"

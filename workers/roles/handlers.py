@@ -26,13 +26,12 @@ from codeconvoy.workers.tasks.agents.contexts import ContextReader
 from codeconvoy.workers.tasks.agents.executor import AgentTasks
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.executor import RunnerTasks
-from codeconvoy.workers.tasks.checks.finder.executor import FinderTasks
 from codeconvoy.workers.tasks.checks.finder.runner import SandboxFinders
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
-from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.tasks.git.executor import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
@@ -105,20 +104,20 @@ class Handlers:
         redact, settings = self._fleet.redact, self._fleet.settings
         outputs = CommandOutputs(self.writer, redact)
         preparations, snapshots = preparations_of(settings), Snapshots(self.files)
-        runner = RunnerTasks(
+        finders = SandboxFinders(preparations)
+        sandboxed = SandboxTasks(
             self.files,
             self._agent_id,
             preparations,
+            finders,
             snapshots=snapshots,
             outputs=outputs,
             held=HeldProposals(self.files, self.records),
         )
         checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), self.writer, redact)
-        finders = SandboxFinders(preparations)
         quotas = QuotaRule(finders, snapshots, redact)
         gate = Gate(self.files, self.records, checks, settings.gate_checks, snapshots, quotas)
-        gated = GateTasks(gate, self.workspaces, runner, self._agent_id, outputs)
-        return FinderTasks(finders, self.files, snapshots, outputs, gated, self._agent_id)
+        return RunnerTasks(gate, self.workspaces, sandboxed)
 
     def _agent_tasks(self, role: Role, chain: Chain) -> Executor:
         agent = make_agent(

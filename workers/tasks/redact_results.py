@@ -20,6 +20,7 @@ _WORDS = (
     "reason",
     "remedy",
     "detail",
+    "cause",
     "comments",
     "name",
     "earlier_failure",

@@ -11,7 +11,10 @@ from typing import Any
 from tree_sitter import Node
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
-from codeconvoy.schemas.named_checks import split_check
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+    check_commands,
+)
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.check_parts import CheckParts, Read
 from codeconvoy.workers.weakening.source_tests import parse_source, tokens_of
@@ -22,7 +25,9 @@ SettingsFiles = Sequence[tuple[str, Callable[[str], object]]]
 _PYTEST_HOOK = re.compile(r"pytest_\w+|collect_ignore\w*")
 
 
-def changed_check(check: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[CheckFinding]:
+def changed_check(
+    check: ProjectCheck, directory: str, files: Sequence[EditedFile], read: Read
+) -> list[CheckFinding]:
     """Return the parts of a check that some edits change. `read` returns the files that are not edited."""
     names = changed_parts(*follow_command(check, directory, files, read))
     for file in files:
@@ -32,14 +37,14 @@ def changed_check(check: str, directory: str, files: Sequence[EditedFile], read:
 
 
 def follow_command(
-    command: str, directory: str, files: Sequence[EditedFile], read: Read
+    command: ProjectCheck, directory: str, files: Sequence[EditedFile], read: Read
 ) -> tuple[CheckParts, CheckParts]:
     """Return the scripts and targets that a command runs, before and after some edits."""
     before, after = {one.path: one.before for one in files}, {one.path: one.after for one in files}
     old = CheckParts(lambda path: before[path] if path in before else read(path))
     new = CheckParts(lambda path: after[path] if path in after else read(path))
     for parts in (old, new):
-        for part in split_check(command).values():
+        for part in check_commands(command).values():
             parts.follow(part, directory)
     for file in files:
         if basename(file.path) == "package.json" and file.before is not None and file.after is not None:

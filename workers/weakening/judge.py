@@ -4,6 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.findings import CheckFinding
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff, compare_tests
 from codeconvoy.workers.weakening.check_changes import changed_check
 from codeconvoy.workers.weakening.check_parts import Read
@@ -22,7 +25,7 @@ class Judgement:
         return [*self.tests.findings, *self.check]
 
 
-def judge_files(files: Sequence[EditedFile], check: str, directory: str, read: Read) -> Judgement:
+def judge_files(files: Sequence[EditedFile], check: ProjectCheck, directory: str, read: Read) -> Judgement:
     """Compare the tests and the check before and after some edits.
 
     Args:

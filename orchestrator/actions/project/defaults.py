@@ -17,9 +17,13 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
-from codeconvoy.schemas.named_checks import join_checks, split_check
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+    check_commands,
+    validate_named_checks,
+)
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.isolation.sandbox.service_presets import service_problems
+from codeconvoy.workers.isolation.services.presets import service_problems
 
 FILE_NAME = "convoy.toml"
 MAX_BYTES = 64 * 1024
@@ -44,7 +48,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     agent: str | tuple[str, ...] = ()
     prepare: str = ""
-    check: str = ""
+    check: ProjectCheck = ""
     check_report: str = ""
     recheck: str = ""
     budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
@@ -80,11 +84,11 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         def moved(**lines: str) -> dict[str, str]:
             return {name: f"cd {shlex.quote(way)} && {line}" for name, line in lines.items() if line}
 
-        checks = moved(**split_check(self.check))
+        checks = moved(**check_commands(self.check))
         return self.overridden(
             **moved(prepare=self.prepare, recheck=self.recheck),
             prepare_inputs=tuple(from_top(glob, way).lstrip("/") for glob in self.prepare_inputs),
-            check=checks.get("") or (join_checks(checks) if checks else ""),
+            check=checks.get("") or checks or "",
             check_report=self.check_report and os.path.join(way, self.check_report),
             services={
                 name: msgspec.structs.replace(one, **moved(start=one.start, ready=one.ready))
@@ -123,7 +127,7 @@ def read_defaults(path: Path) -> JobDefaults:
         raise BadInput(str(path), f"it can't be read as TOML: {error}", remedy) from error
     if isinstance(values.get("check"), dict):
         try:
-            values["check"] = join_checks(values["check"])
+            validate_named_checks(values["check"])
         except BadInput as bad:
             raise BadInput(str(path), f"{bad.field}: {bad.reason}", bad.remedy) from bad
     for key, value in values.items():
@@ -166,6 +170,8 @@ def render_defaults(defaults: JobDefaults) -> str:
 
 
 def _assignment(key: str, value: object) -> str:
+    if isinstance(value, dict):
+        return "".join(_assignment(f"{key}.{name}", inner) for name, inner in value.items())
     # JSON's strings, numbers and arrays are valid TOML, except that TOML escapes DEL too.
     text = json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
     return f"{key} = {text}\n"

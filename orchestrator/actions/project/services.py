@@ -9,7 +9,7 @@ import yaml
 
 from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.isolation.sandbox.service_presets import (
+from codeconvoy.workers.isolation.services.presets import (
     POSTGRES_PREFIX,
     SCHEMES,
     VARIABLE,

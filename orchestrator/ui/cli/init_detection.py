@@ -11,7 +11,8 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import stderr
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.sandbox.service_presets import preset_of
+from codeconvoy.workers.isolation.services.presets import preset_of
+from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.hooks.managers import MANAGERS
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
@@ -47,8 +48,8 @@ def with_services_and_hooks(
 
 def _can_start(name: str, service: ServiceSpec, tree: SnapshotTree, trial: SnapshotCommands) -> bool:
     alone = trial.with_setup(services={name: service})
-    failed = asyncio.run(alone.run("true", tree, CHECK_SECONDS)).failed_service
-    if failed is not None:
-        stderr().print(plain(f"Warning: {failed.reason}"))
+    outcome = asyncio.run(alone.run("true", tree, CHECK_SECONDS))
+    if has_failed := outcome.failed_prerequisite is Prerequisite.SERVICE:
+        stderr().print(plain(f"Warning: {outcome.output}"))
         stderr().print(f"{name} is left out. If the tests need it, repair that and run `convoy init --force`")
-    return failed is None
+    return not has_failed

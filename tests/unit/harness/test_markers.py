@@ -6,11 +6,11 @@ import shutil
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox.command_run import run
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from tests.support.markers import needs_of
+from tests.support.sandboxed import run_sandboxed
 
 policies = pytest.mark.parametrize(
     "policy", [SandboxPolicy, lambda: SandboxPolicy(find_toolchains(os.environ))], ids=["system", "user"]
@@ -18,7 +18,7 @@ policies = pytest.mark.parametrize(
 
 
 def node_in_sandbox(policy):
-    return asyncio.run(run("node -p 6*7", str, Limits(), policy=policy(), tests=False)).output_tail
+    return asyncio.run(run_sandboxed("node -p 6*7", str, Limits(), policy=policy())).output
 
 
 @pytest.mark.parametrize("program", ["bwrap", "node", "java", "redis-server", "perl"])

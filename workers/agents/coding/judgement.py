@@ -130,10 +130,10 @@ def _excess(made: Collected) -> str:
     return too_many_files([edit.path for edit in made.edits])
 
 
-def failed_check(command: str, output: str) -> Objection:
+def failed_check(command: str, output: str, cause: str) -> Objection:
     """Object to edits that make the check fail."""
-    last = output.strip().rpartition("\n")[2][:MAX_QUOTE_CHARS]
-    return Objection(f"the check fails with its edits: {last}", messages.check_message(command, output))
+    message = messages.check_message(command, output, cause)
+    return Objection(f"the check fails with its edits: {cause}", message)
 
 
 def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:

@@ -8,7 +8,7 @@ from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import INTENDED, KEEP_TESTS
-from codeconvoy.workers.isolation.sandbox.service_presets import variables_of
+from codeconvoy.workers.isolation.services.presets import variables_of
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 
 NOTHING_TO_DO = "NOTHING TO DO"
@@ -175,11 +175,11 @@ def landed_message(changes: Sequence[tuple[str, Sequence[str]]]) -> str:
     return "\n".join(("These changes have landed since you last worked on it:", *lines)) if lines else ""
 
 
-def red_head_message(command: str, output: str) -> str:
+def red_head_message(command: str, output: str, cause: str) -> str:
     """Report a check that fails without the agent's edits."""
     return (
         f"The project's check has failed without your edits: {command}\n"
-        f"Mend only the failures that belong to your task, and add no new one.\n\n{output}"
+        f"Mend only the failures that belong to your task, and add no new one.\n\n{_failure(output, cause)}"
     )
 
 
@@ -274,10 +274,16 @@ def no_change_message() -> str:
     )
 
 
-def check_message(command: str, output: str) -> str:
+def check_message(command: str, output: str, cause: str) -> str:
     """Report a check that fails only with the agent's edits."""
+    failure = _failure(output, cause)
+    return f"With your changes this check fails, and without them it passes: {command}\n\n{failure}"
+
+
+def _failure(output: str, cause: str) -> str:
+    """Quote the end of an output. The cause may have been printed long before."""
     output = last_lines(output, MAX_OUTPUT_CHARS)
-    return f"With your changes this check fails, and without them it passes: {command}\n\n{output}"
+    return output if cause in output else f"{output}\n\nCause: {cause}".lstrip()
 
 
 def hook_message(output: str, edited: Sequence[str]) -> str:

@@ -5,7 +5,6 @@ from contextlib import contextmanager
 from copy import copy
 
 from codeconvoy.schemas.excerpts import last_lines
-from codeconvoy.workers.isolation.sandbox.session import Session
 
 MAX_LOG_BYTES = 64 * 1024**2
 """If the output is longer, its middle is left out."""
@@ -29,18 +28,6 @@ class CommandLog:
         self._head, self._tail = bytearray(), bytearray()
         self._written = 0
         self._is_at_line_start = True
-
-    async def record(self, command: str, session: Session, keep: int) -> tuple[int, bytes]:
-        """Log a started command until it ends. Return its exit status and last lines, up to `keep` bytes."""
-        self.note(f"$ {command}")
-        tail = bytearray()
-        async for chunk in session.chunks():
-            self.write(chunk)
-            tail += chunk
-            del tail[: -keep - 1]  # one more byte shows whether the first line is whole
-        status = await session.wait()
-        self.note("[stopped at its time limit]" if session.timed_out else f"[exit status {status}]")
-        return status, last_lines(bytes(tail), keep)
 
     @contextmanager
     def section(self, heading: Callable[[], str]) -> Iterator["CommandLog"]:

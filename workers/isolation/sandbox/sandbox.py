@@ -24,7 +24,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar, TypeVarTuple
 
-from codeconvoy.schemas.errors import Unavailable, Unlimited
+from codeconvoy.schemas.errors import NoSandbox, Unavailable, Unlimited
 from codeconvoy.workers.isolation.sandbox import cgroups, seccomp
 from codeconvoy.workers.isolation.sandbox.bubblewrap import (
     ACCOUNTS,
@@ -430,9 +430,9 @@ async def open_sandbox(limits: Limits, policy: SandboxPolicy = STRICT) -> Sandbo
     """
     try:
         program: str | None = await asyncio.to_thread(bubblewrap)
-    except Unavailable:
+    except Unavailable as error:
         if not policy.unsandboxed:
-            raise
+            raise NoSandbox(error.reason, error.remedy) from error
         program = None
     opening = asyncio.ensure_future(_open(program, limits, policy))
     try:

@@ -6,6 +6,9 @@ The records keep these fields apart: a task has some, its work has others, and a
 from dataclasses import dataclass, field
 from typing import Self
 
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.schemas.services import Services
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import Base
@@ -15,17 +18,17 @@ from codeconvoy.schemas.workspace.state import Base
 class CheckSetup:
     """How a project is prepared and checked. The fields mean what those of a job mean."""
 
-    check: str = ""
+    check: ProjectCheck = ""
     prepare: str = ""
     prepare_inputs: tuple[str, ...] = ()
     directory: str = ""
     check_report: str = ""
-    recheck: str = ""
+    recheck: ProjectCheck = ""
     services: Services = field(default_factory=dict)
     fresh_check: bool = False
 
     @classmethod
-    def of_task(cls, task: Task, check: str = "", check_report: str = "") -> Self:
+    def of_task(cls, task: Task, check: ProjectCheck = "", check_report: str = "") -> Self:
         """Return the setup in which a task runs a check."""
         return cls(
             check=check,

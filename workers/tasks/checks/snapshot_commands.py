@@ -5,30 +5,31 @@ import math
 import os
 import posixpath
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any, NamedTuple, Self
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, Unavailable
-from codeconvoy.schemas.excerpts import first_names, last_lines
+from codeconvoy.schemas.errors import AgentError, NoSandbox, ServiceFailed
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
-from codeconvoy.workers.isolation.checkouts.passes import CommandPasses, Pass, Reuse, StoredFailure
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest
 from codeconvoy.workers.isolation.checkouts.prepared import Prepared
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.sandbox.causes import find_cause, shorten, with_cause
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome, not_executed, run
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS, Limits
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, Stdio
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.causes import shorten
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.tasks.checks.commands.passes import CommandPasses, Reuse
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations, outcome_of_prepare
+from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
+from codeconvoy.workers.tasks.checks.commands.reported_tests import run_tests
 
-OUTPUT_CHARS = 8_000
-"""The length of the end of a command's output that is kept."""
+_SIGNALLED = 128
 _PATHS_SHOWN = 3
 _ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
 
@@ -113,13 +114,13 @@ class SnapshotCommands:
 
         Args:
             seconds: the time limit of the command, without `prepare`.
-            tests: see `command_run.run`.
+            tests: the command fails unless unittest or pytest report a test that has passed.
             stdio: connects the command to the user of `convoy shell`.
             arguments: the command's `"$@"`. They are appended if it does not use them.
             part: see `run_check`.
 
         Raises:
-            AgentError: `prepare` has failed.
+            AgentError: `prepare` could not run now, and the task may be retried.
         """
         ending, name = "was interrupted", f"{part.name} on " if part and part.name else ""
         with self.log.section(lambda: f"{name}{_describe_files(tree)}: {ending}") as log:
@@ -128,11 +129,12 @@ class SnapshotCommands:
                 if part:
                     outcome = await commands._check(command, tree, seconds, part)
                 else:
-                    prepare = commands.prepare(tree)
-                    outcome = await commands._run(command, tree, prepare, seconds, tests, stdio, arguments)
-            except AgentError:
-                ending = "prepare failed"
-                raise
+                    prepared = await commands.prepare(tree)
+                    outcome = await commands._run(command, tree, prepared, seconds, tests, stdio, arguments)
+            except AgentError as error:
+                outcome = outcome_of_prepare(error)
+            except (NoSandbox, ServiceFailed) as error:
+                outcome = CommandOutcome.unavailable(error)
             ending = _describe_ending(outcome)
             return outcome
 
@@ -141,77 +143,29 @@ class SnapshotCommands:
         setup = self.setup
         machine = self.preparations.key(setup.prepare, tree, setup.directory)
         key = digest(machine, command, bool(name), setup.check_report, msgspec.to_builtins(setup.services))
-        return CommandPasses(self.preparations.passes, key, tree)
+        return CommandPasses(self.preparations.passes, key, tree, self.job_id)
 
     async def _check(
         self, command: str, tree: SnapshotTree, seconds: float, part: CheckPart
     ) -> CommandOutcome:
         """Run a command of the check, unless an earlier pass may replace the run."""
         passes = await asyncio.to_thread(self.passes_of, command, part.name, tree)
-        failure = await asyncio.to_thread(passes.failure_in, self.job_id)
-        if part.reuse is Reuse.SAME_TREE and failure is None:
-            passed = await asyncio.to_thread(passes.on_same_tree)
-            if passed is not None and await self._may_replace_run(passed, tree, part):
-                return self._recall(command, passed)
-        outcome = await self._run(
-            command, tree, part.prepare.get(self, tree), seconds, needs_junit=not part.name
-        )
-        if outcome.exit_code and outcome.sandbox != "none":
-            # A run that was stopped may only have had less time than the next one.
-            failed = (
-                None
-                if outcome.timed_out
-                else StoredFailure(cause=cause_of(outcome), is_fresh=outcome.is_fresh)
-            )
-            await asyncio.to_thread(passes.add_failure, self.job_id, failed)
-        # Without a sandbox, any file of the machine may have had a part in the result.
-        elif outcome.exit_code == 0 and outcome.sandbox == "bubblewrap":
-            passed = Pass(
-                seconds=outcome.seconds,
-                output=outcome.output_tail,
-                tests_passed=outcome.tests_passed,
-                junit=outcome.junit,
-                prepared=_name_of(await part.prepare.get(self, tree)),
-                fresh_for=self.job_id if outcome.is_fresh else "",
-            )
-            await asyncio.to_thread(passes.add, passed)
-        # If only the failure has used caches, these may have been outdated.
-        if outcome.exit_code == 0 and failure is not None and (failure.is_fresh or not outcome.is_fresh):
-            return replace(outcome, earlier_failure=failure.cause)
-        return outcome
-
-    async def _may_replace_run(self, passed: Pass, tree: SnapshotTree, part: CheckPart) -> bool:
-        if self.is_fresh:  # an earlier job's pass says nothing about today's date or package index
-            return self._is_own_fresh_run(passed)
-        return passed.prepared == _name_of(await part.prepare.get(self, tree))
-
-    def _is_own_fresh_run(self, passed: Pass) -> bool:
-        return bool(self.job_id) and passed.fresh_for == self.job_id
-
-    def _recall(self, command: str, passed: Pass) -> CommandOutcome:
-        is_fresh = self._is_own_fresh_run(passed)
-        self.log.note(f"$ {command}")
-        self.log.write(passed.output)
-        which = "of this job, without caches," if is_fresh else "of the last hour"
-        self.log.note(f"[not run again: a pass {which} was made on the same files]")
-        return CommandOutcome(
-            exit_code=0,
-            timed_out=False,
-            output_tail=passed.output,
-            sandbox="bubblewrap",
-            tests_passed=passed.tests_passed,
-            junit=passed.junit,
-            seconds=passed.seconds,
-            is_remembered=True,
-            has_older_pass=True,
-            is_fresh=is_fresh,
-        )
+        if part.reuse is Reuse.SAME_TREE:
+            installed = None if self.is_fresh else _name_of(await part.prepare.get(self, tree))
+            if passed := await asyncio.to_thread(passes.recall, installed):
+                which = "of this job, without caches," if passed.is_fresh else "of the last hour"
+                note = f"[not run again: a pass {which} was made on the same files]"
+                self.log.note("\n".join(filter(None, (f"$ {command}", passed.output, note))))
+                return passed
+        prepared = await part.prepare.get(self, tree)
+        outcome = await self._run(command, tree, prepared, seconds, needs_junit=not part.name)
+        return await asyncio.to_thread(passes.record, outcome, _name_of(prepared))
 
     async def _run(
         self,
         command: str,
         tree: SnapshotTree,
-        prepare: Awaitable[Prepared | None],
+        prepared: Prepared | None,
         seconds: float,
         tests: bool = False,
         stdio: Stdio | None = None,
@@ -219,43 +173,46 @@ class SnapshotCommands:
         *,
         needs_junit: bool = True,
     ) -> CommandOutcome:
-        try:
-            prepared = await prepare
-        except Unavailable as why:
-            return not_executed(why)
         setup, report, warm = self.setup, self.setup.check_report, None
         if not self.is_fresh:
             warm = await self.preparations.warm_start(
                 setup.prepare, tree, prepared, directory=setup.directory
             )
             warm.describe(self.log)
-        files, limits = warm.files if warm else prepared, limits_on(tree, seconds)
-
-        async def collect(sandbox: Sandbox, was_killed: bool) -> None:
+        async with self.open(tree, seconds, warm.files if warm else prepared) as project:
+            outcome = await run_tests(
+                project,
+                _with_arguments(command, arguments) if arguments else command,
+                directory=setup.directory,
+                stdio=stdio,
+                junit=posixpath.normpath(posixpath.join(setup.directory, report)) if report else "",
+                needs_junit=needs_junit,
+                needs_tests=tests,
+            )
             if self.take_files is not None:
-                await self.take_files(sandbox)
-            if warm is not None:
-                await warm.keep(command, sandbox, was_killed)
-
-        outcome = await run(
-            _with_arguments(command, arguments) if arguments else command,
-            None,
-            files.add_room(limits) if files else limits,
-            read_only=tree.shared,
-            install=partial(fill_sandbox, tree, files),
-            collect=None if stdio or arguments else collect,
-            policy=self.preparations.policy.for_project(tree.clone),
-            tests=tests,
-            directory=setup.directory,
-            log=self.log if stdio is None else None,
-            stdio=stdio,
-            junit=posixpath.normpath(posixpath.join(setup.directory, report)) if report else "",
-            services=setup.services,
-            needs_junit=needs_junit,
-        )
+                await self.take_files(project.sandbox)
+            if warm is not None and not (stdio or arguments):
+                await warm.keep(command, project.sandbox, outcome.timed_out or outcome.exit_code > _SIGNALLED)
         has_prepared = prepared is not None and not prepared.is_reused
         is_fresh = (prepared is None or has_prepared) and not (warm and warm.found)
         return replace(outcome, is_fresh=is_fresh, has_prepared=has_prepared)
+
+    @asynccontextmanager
+    async def open(
+        self, tree: SnapshotTree, seconds: float, prepared: Prepared | None, tools: Prepared | None = None
+    ) -> AsyncIterator[ProjectSandbox]:
+        """Open a sandbox with a snapshot as `prepare` has left it, further `tools`, and the services.
+
+        Raises:
+            Unavailable: there is no sandbox, or a service has failed.
+        """
+        policy, limits = self.preparations.policy, _limits_on(tree, seconds)
+        async with sandbox_for(tree, policy, limits, self.log, prepared, tools) as project:
+            await fill_sandbox(tree, prepared, project.sandbox)
+            if tools is not None:
+                await tools.install(project.sandbox)
+            await project.start_services(self.setup.services, self.setup.directory)
+            yield project
 
 
 def _name_of(prepared: Prepared | None) -> str:
@@ -269,8 +226,8 @@ def _describe_files(tree: SnapshotTree) -> str:
 
 
 def _describe_ending(outcome: CommandOutcome) -> str:
-    if outcome.sandbox == "none":
-        return "could not run"
+    if outcome.failed_prerequisite is not None:
+        return "prepare failed" if outcome.has_prepared else "could not run"
     if outcome.timed_out:
         return "timed out"
     if outcome.is_remembered:
@@ -284,7 +241,7 @@ def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
     return ["/bin/sh", "-c", line, "sh", *arguments]
 
 
-def limits_on(tree: SnapshotTree, seconds: float) -> Limits:
+def _limits_on(tree: SnapshotTree, seconds: float) -> Limits:
     """Return the limits of a command that runs on a copy of these files."""
     return replace(
         FOR_CHECKOUTS,
@@ -294,27 +251,3 @@ def limits_on(tree: SnapshotTree, seconds: float) -> Limits:
         disk_bytes=FOR_CHECKOUTS.disk_bytes + tree.size,
         files=FOR_CHECKOUTS.files + 2 * len(tree.files),
     )
-
-
-def output_of(outcome: CommandOutcome) -> str:
-    """Return the end of a command's output, without blank lines around it: many views show one line."""
-    return last_lines(outcome.output_tail.decode("utf-8", "replace").strip(), OUTPUT_CHARS)
-
-
-def cause_of(outcome: CommandOutcome) -> str:
-    """Explain a failed command in one line."""
-    failed = sorted(map(str, outcome.junit.failed)) if outcome.junit else []
-    if not failed and (outcome.timed_out or not outcome.excerpt):  # the last line is codeconvoy's own
-        return shorten(output_of(outcome).rpartition("\n")[2]) or f"exit status {outcome.exit_code}"
-    return find_cause(outcome.excerpt, failed)
-
-
-def failure_of(outcome: CommandOutcome) -> str:
-    """Return the end of a failed command's output, with its cause as the last line."""
-    return with_cause(output_of(outcome), cause_of(outcome))
-
-
-def failure_of_prepare(error: AgentError) -> str:
-    """Return the output of a failed `prepare`, with its cause as the last line."""
-    output = re.split(r" has ended with status \d+: ", error.reason, maxsplit=1)[-1]
-    return with_cause(error.reason, f"prepare failed: {find_cause(output.strip() or error.reason)}")

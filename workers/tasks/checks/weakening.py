@@ -8,6 +8,9 @@ from msgspec.structs import replace
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.findings import REASON, for_record
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.contract import Context
@@ -40,7 +43,7 @@ def judge_edits_of(
     return Judgement(judgement.tests, [*judgement.check, *silenced])
 
 
-async def judge_answer(context: Context, proposed: Proposed, check: str) -> Proposed:
+async def judge_answer(context: Context, proposed: Proposed, check: ProjectCheck) -> Proposed:
     """Add the findings to the proposal of a model or a program, from the files that it was shown."""
     shown = {file.path: file.content for file in (context.file, *context.others)}
     files = [EditedFile(edit.path, shown[edit.path], edit.content) for edit in proposed.edits]

@@ -5,17 +5,21 @@ import os
 from collections.abc import Mapping
 from dataclasses import replace
 
-from codeconvoy.schemas.named_checks import split_check
-from codeconvoy.workers.isolation.checkouts.passes import Reuse
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.named_checks import (
+    check_commands,
+)
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
-from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest, combine
+from codeconvoy.workers.tasks.checks.commands.causes import describe_failed
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest, combine
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end_of
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
+from codeconvoy.workers.tasks.checks.commands.reported_tests import overrule
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.checks.snapshot_commands import (
     CheckPart,
     SharedPrepare,
     SnapshotCommands,
-    output_of,
 )
 
 MIN_AT_ONCE = 4
@@ -30,9 +34,9 @@ async def run_check(
     With `stops_early`, the first failure stops the other commands, so a report may be incomplete.
 
     Raises:
-        AgentError: `prepare` has failed.
+        AgentError: `prepare` could not run now, and the task may be retried.
     """
-    named, prepare = split_check(commands.setup.check or "true"), SharedPrepare()
+    named, prepare = check_commands(commands.setup.check or "true"), SharedPrepare()
     if "" in named:
         return await commands.run(named[""], tree, seconds, part=CheckPart("", reuse, prepare))
     slots, clock = asyncio.Semaphore(max(MIN_AT_ONCE, os.cpu_count() or 1)), asyncio.get_running_loop().time
@@ -44,8 +48,7 @@ async def run_check(
             return await commands.run(named[name], tree, left, part=CheckPart(name, reuse, prepare))
 
     def last_duration(name: str) -> float:
-        latest = commands.passes_of(named[name], name, tree).latest()
-        return latest.seconds if latest else 0.0
+        return commands.passes_of(named[name], name, tree).latest_seconds()
 
     order = await asyncio.to_thread(sorted, named, key=last_duration)
     running = {name: asyncio.create_task(run(name)) for name in order}
@@ -59,31 +62,31 @@ async def run_check(
             task.cancel()
         await asyncio.gather(*running.values(), return_exceptions=True)
     # The last failure stands for the whole check, and one that can't start ends a job before it costs money.
-    by_start = sorted(ended.items(), key=lambda item: _cannot_start(named[item[0]], item[1]))
+    by_start = sorted(ended.items(), key=lambda item: cannot_start(named[item[0]], item[1]))
     whole = _combine(dict(by_start), commands.setup.check_report)
     return replace(whole, is_incomplete=len(ended) < len(named))
 
 
-def _cannot_start(command: str, ended: CommandOutcome) -> bool:
-    if not ended.exit_code or ended.tests_passed:
+def cannot_start(command: str, outcome: CommandOutcome) -> bool:
+    """Return whether a command has failed because a program that it needs is missing."""
+    if outcome.status is not CheckOutcome.FAILED or outcome.tests_passed:
         return False
-    return not diagnose_check(command, ended.exit_code, output_of(ended)).has_started
+    return not diagnose_check(command, outcome.exit_code, outcome.output).has_started
 
 
 def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome:
     """Return the outcome of a check from those of its commands. One of them must write the `report`."""
     outcomes = ended.values()
-    if unstarted := [one for one in outcomes if one.sandbox == "none"]:
+    if unstarted := [one for one in outcomes if one.failed_prerequisite is not None]:
         return unstarted[0]
     failed = {name: one for name, one in ended.items() if one.exit_code}
     shown = failed or ended
-    last = list(shown.values())[-1]  # the end of the output is taken for the cause
+    last = list(shown.values())[-1]
+    sections = (f"[{name} {'failed' if failed else 'passed'}]\n{one.output}" for name, one in shown.items())
     whole = replace(
         last,
-        output_tail=b"\n".join(
-            f"[{name} {'failed' if failed else 'passed'}]\n".encode() + one.output_tail
-            for name, one in shown.items()
-        ),
+        status=CheckOutcome.TIMED_OUT if any(one.timed_out for one in outcomes) else last.status,
+        output=end_of("\n\n".join(sections)),
         tests_passed=last.tests_passed if failed else sum(one.tests_passed for one in outcomes),
         seconds=max(one.seconds for one in outcomes),
         is_remembered=all(one.is_remembered for one in outcomes),
@@ -91,7 +94,6 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         is_fresh=all(one.is_fresh for one in outcomes),
         has_prepared=any(one.has_prepared for one in outcomes),
         earlier_failure="" if failed else max(one.earlier_failure for one in outcomes),
-        timed_out=any(one.timed_out for one in outcomes),
         junit=None,
     )
     if not report or whole.timed_out:
@@ -100,12 +102,11 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
     if problem := next((one.problem for one in reports if one.problem), ""):
         return replace(whole, junit=JunitReport(problem=problem))
     if reports:
-        return replace(whole, junit=combine([*reports, _failures_without_tests(failed)]))
+        junit = combine([*reports, _failures_without_tests(failed)])
+        cause = describe_failed(sorted(map(str, junit.failed))) if junit.failed else whole.cause
+        return replace(whole, junit=junit, cause=cause)
     missing = JunitReport(problem=f"none of its commands wrote a report {report!r}")
-    if failed:
-        return replace(whole, junit=missing)
-    tail = whole.output_tail + f"\nexit status 0, but {missing.problem}\n".encode()
-    return replace(whole, exit_code=1, output_tail=tail, junit=missing, is_overruled=True)
+    return replace(whole if failed else overrule(whole, missing.problem), junit=missing)
 
 
 def _failures_without_tests(failed: Mapping[str, CommandOutcome]) -> JunitReport:

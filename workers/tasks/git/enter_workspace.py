@@ -9,6 +9,7 @@ import pygit2
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
 from codeconvoy.schemas.gate_records import GateConfigured
+from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Listed, WorkspaceOpened
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
@@ -72,7 +73,7 @@ async def enter_workspace(
     if work.gate is not None and view.base.gate is None:
         start += "; its workspace was opened without a gate, so the check runs only at the end"
     # A campaign without a check of its own leaves the settings of the workspace's check as they are.
-    elif work.gate is not None and work.gate != view.base.gate and work.check == view.base.check:
+    elif work.gate is not None and work.gate != view.base.gate and is_same_check(work.check, view.base.check):
         await access.writer.append(access.writer.ownerless(name, "", GateConfigured(settings=work.gate)))
     if conflict:
         start += f"; the branch's new commits are left out until `convoy conflicts` resolves: {conflict}"
@@ -163,8 +164,11 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
     base = view.base
     if _canonical_name(work.repository) != _canonical_name(base.repository):
         raise BadInput("repository", f"its workspace {view.name!a} is one of {base.repository!a}", _OWN)
-    for field, asked, has in (("branch", work.branch, base.branch), ("check", work.check, base.check)):
-        if asked and asked != has:
+    for field, asked, has, is_same in (
+        ("branch", work.branch, base.branch, work.branch == base.branch),
+        ("check", work.check, base.check, is_same_check(work.check, base.check)),
+    ):
+        if asked and not is_same:
             raise BadInput(field, f"{asked!a} differs from {has!a}, which workspace {view.name!a} has", _OWN)
     if work.needs_gate and base.gate is None:
         raise BadInput("until", f"a campaign needs a gate, and workspace {view.name!a} has none", _OWN)

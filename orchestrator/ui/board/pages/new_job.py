@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
 from codeconvoy.orchestrator.views.able_roles import obstacles_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, AcceptSpec, JobSpec
+from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.votes import PERSON
 
@@ -74,7 +75,7 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
     commands = {
         name: form.text(name)
         for name in ("check", "prepare")
-        if form.has(name) and form.text(name) != displayed(getattr(defaults, name), fleet.redact)
+        if form.has(name) and form.text(name) != displayed(shell_line(getattr(defaults, name)), fleet.redact)
     }
     parallel = form.number("parallel") if form.has("parallel") else None
     chosen = defaults.overridden(agent=agents, budget=form.amount("budget"), parallel=parallel, **commands)

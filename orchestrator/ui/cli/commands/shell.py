@@ -24,8 +24,9 @@ from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import remedy_for_prepare
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 SECONDS = 24 * 3_600
 _SHELL = "export PS1='(sandbox) $PWD\\$ '; command -v bash >/dev/null && exec bash --norc; exec sh"
@@ -86,10 +87,10 @@ async def _run(commands: SnapshotCommands, tree: SnapshotTree, line: str) -> int
         outcome = await replace(commands, log=CommandLog()).run(
             on_terminal(line) if has_terminal else line, tree, SECONDS, stdio=stdio
         )
-    if outcome.failed_service is not None:
-        raise Unavailable("Sandbox", output_of(outcome), "Correct the service in convoy.toml")
-    if outcome.sandbox == "none":
-        raise Unavailable("Sandbox", output_of(outcome), "See `convoy doctor`")
-    if note := output_of(outcome):
+    if outcome.failed_prerequisite is Prerequisite.SERVICE:
+        raise Unavailable("Sandbox", outcome.output, "Correct the service in convoy.toml")
+    if outcome.failed_prerequisite is not None:
+        raise Unavailable("Sandbox", outcome.output, outcome.remedy)
+    if note := outcome.output:
         stderr().print(plain(note))
     return outcome.exit_code

@@ -7,12 +7,11 @@ from codeconvoy.orchestrator.views.gate import NAMES_SHOWN, describe_run
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.gate_records import FLAKY_CHECK
 from codeconvoy.schemas.job.publication import last_check
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.workspace.state import NEW_GATE, GateState
-
-_FLAKY = "the check has failed and then passed on the same files"
 
 
 def gate_changes(job: JobState, before: GateState | None, after: GateState | None) -> Iterator[str]:
@@ -72,7 +71,7 @@ def _check_rows(job: JobState, gate: GateState | None) -> Iterator[tuple[str, st
     if gate is not None and gate.flaky:
         yield "flaky", describe_flaky(gate)
     elif checked is not None and checked.earlier_failure:
-        yield "flaky", f"{_FLAKY}: {plain(checked.earlier_failure)}"
+        yield "flaky", f"{FLAKY_CHECK}: {plain(checked.earlier_failure)}"
     if job.spec is not None and not job.spec.fresh_check:
         if checked is not None and checked.passed:
             yield "check", "passed, but perhaps only with caches, since fresh_check is off"
@@ -83,12 +82,12 @@ def _check_rows(job: JobState, gate: GateState | None) -> Iterator[tuple[str, st
 
 
 def describe_red(gate: GateState) -> str:
-    """Name the change that fails the check, with the last line of the output."""
-    last_line = plain(gate.red_output).strip().rpartition("\n")[2]
-    return f"{f'change {gate.red}' if gate.red else 'the base commit'} fails the check: {last_line:.160}"
+    """Name the change that fails the check, with the cause. Old logs have it at the end of the output."""
+    cause = plain(gate.red_cause or gate.red_output).strip().rpartition("\n")[2]
+    return f"{f'change {gate.red}' if gate.red else 'the base commit'} fails the check: {cause:.160}"
 
 
 def describe_flaky(gate: GateState) -> str:
     """Count the checks that have passed on a second run, and name their tests."""
     tests = f": {plain(first_names(gate.flaky_tests, NAMES_SHOWN))}" if gate.flaky_tests else ""
-    return f"{_FLAKY}, {counted(gate.flaky, 'time')}{tests}"
+    return f"{FLAKY_CHECK}, {counted(gate.flaky, 'time')}{tests}"

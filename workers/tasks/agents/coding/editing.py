@@ -15,6 +15,9 @@ from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.messages import MAX_QUESTIONS
+from codeconvoy.schemas.named_checks import (
+    shell_line,
+)
 from codeconvoy.schemas.proposals import (
     IN_GIT,
     LeftOut,
@@ -181,8 +184,8 @@ class EditRound:
         objection = await self._add_unseen_files(objection, reconciled.made)
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
-        if objection is None and (output := await self._check.failure(tree, reconciled.made.edits)):
-            objection = failed_check(self._check.command, output)
+        if objection is None and (failure := await self._check.failure(tree, reconciled.made.edits)):
+            objection = failed_check(self._check.command, failure.output, failure.cause)
             await self._weakening.note_failed_check(reconciled.made.edits, self._check.commands.setup)
         if objection is None:
             self._objection = ""
@@ -238,7 +241,9 @@ class EditRound:
         if view is None or view.gate.red is None:
             return ""
         self._knows_red_head = True
-        return messages.red_head_message(view.base.check, view.gate.red_output)
+        return messages.red_head_message(
+            shell_line(view.base.check), view.gate.red_output, view.gate.red_cause
+        )
 
     async def _landed_since(self, snapshot: int) -> str:
         """List all changes since a snapshot: a file that the agent never read may break the check."""

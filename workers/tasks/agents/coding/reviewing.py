@@ -11,6 +11,9 @@ from msgspec.structs import replace
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.named_checks import (
+    shell_line,
+)
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
 from codeconvoy.workers.agents.coding import review_messages
@@ -75,7 +78,7 @@ async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Pr
     tools, task = runs.tools, runs.task
     view = await tools.workspaces.view(task.workspace)
     async with _open_held(runs, held) as (run, change):
-        check = view.base.check if view else ""
+        check = shell_line(view.base.check) if view else ""
         description = review_messages.tester_message(task, tools.instructions, change, work.writes, check)
         hooks = runs.hooks(partial(matches, work.writes))
         judge = partial(_judge_tests, run, hooks, await run.checkout.collect(), work.writes)

@@ -24,22 +24,21 @@ from codeconvoy.workers.agents.coding.transcript import Transcript
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.prepared import Prepared
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
-from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS, Limits
 from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
-from codeconvoy.workers.isolation.sandbox.services import SandboxServices
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
 from codeconvoy.workers.tasks.checks.preflight.preflight import check_directory
@@ -113,7 +112,9 @@ class AgentRuns:
         prepared = await self._run_prepare(tree)
         warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
-        async with await self._open_sandbox(tree, prepared) as sandbox, AsyncExitStack() as stack:
+        opening = sandbox_for(tree, tools.preparations.policy, self._limits(), self.commands.log, prepared)
+        async with opening as project, AsyncExitStack() as stack:
+            sandbox = project.sandbox
             conflicts: Mapping[str, str] = {}
             is_strong = task.terms.consistency is Consistency.STRONG
             overlay = await mount_snapshot(sandbox, tree, prepared, needs_all_reads=is_strong)
@@ -147,8 +148,8 @@ class AgentRuns:
                 else forwarding.to_registries()
             )
             stack.callback(lambda: self.warnings.extend(forwarding.failures))
-            servers = await self._start_services(sandbox, tree, has_edits=draft is not None)
-            await stack.enter_async_context(servers.restarting())
+            await self._start_services(project, has_edits=draft is not None)
+            await stack.enter_async_context(project.services.restarting())
             for name in variables.keys() & {"no_proxy", "NO_PROXY"}:  # services are on the loopback, too
                 variables[name] = ",".join((variables[name], *task.services))
             run = AgentRun(
@@ -202,22 +203,17 @@ class AgentRuns:
         await stack.enter_async_context(transcript.recording())
         return transcript.add
 
-    async def _start_services(self, sandbox: Sandbox, tree: SnapshotTree, has_edits: bool) -> SandboxServices:
+    async def _start_services(self, project: ProjectSandbox, has_edits: bool) -> None:
         """Start the job's services. A draft may have broken one, and then its agent has to repair it."""
-        task, log = self.task, self.commands.log
-        servers = SandboxServices(
-            sandbox, task.services, log, directory=task.directory, read_only=tree.shared
-        )
         try:
-            await servers.start()
+            await project.start_services(self.task.services, self.task.directory)
         except ServiceFailed as failed:
             if not has_edits:
                 raise AgentError(f"no agent was started, because {failed.reason}", retryable=True) from failed
-        return servers
 
-    async def _open_sandbox(self, tree: SnapshotTree, prepared: Prepared | None) -> Sandbox:
+    def _limits(self) -> Limits:
         program = self.tools.program
-        limits = replace(
+        return replace(
             FOR_CHECKOUTS,
             wall_seconds=math.inf,  # the task's handler keeps its time, which outages extend
             cpu_seconds=self.task.deadline_seconds,
@@ -225,10 +221,6 @@ class AgentRuns:
             disk_bytes=program.memory_bytes,
             processes=program.processes,
             file_bytes=program.memory_bytes,
-        )
-        return await open_sandbox(
-            prepared.add_room(limits) if prepared else limits,
-            policy=self.tools.preparations.policy.for_project(tree.clone),
         )
 
     async def _run_prepare(self, tree: SnapshotTree) -> Prepared | None:

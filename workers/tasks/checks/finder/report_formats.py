@@ -9,7 +9,7 @@ import msgspec
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import InvalidReport, UnreadableFinder
 from codeconvoy.schemas.problems import Problem
-from codeconvoy.workers.isolation.sandbox.junit import FailedCase, parse_failures
+from codeconvoy.workers.tasks.checks.commands.junit import FailedCase, parse_failures
 from codeconvoy.workers.tasks.checks.finder.text_formats import Resolve, require_file
 
 _SARIF = re.compile(rb'^\{(?=.*"runs"\s*:)', re.MULTILINE | re.DOTALL)

@@ -11,18 +11,19 @@ from cachetools import LRUCache
 from typing_extensions import override
 
 from codeconvoy.schemas.campaign_records import MAX_PROBLEMS, Finder
-from codeconvoy.schemas.errors import AgentError, Unavailable, UnreadableFinder
+from codeconvoy.schemas.errors import Unavailable, UnreadableFinder
 from codeconvoy.schemas.excerpts import last_lines
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.listing import FinderRun, named_reports, read_listing
 from codeconvoy.workers.tasks.checks.finder.rewritten import rewritten_files
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, failure_of_prepare, output_of
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 MAX_OUTPUT_BYTES = 256 * 1024**2
 """The size of a finder's output and reports together."""
@@ -81,22 +82,19 @@ class SandboxFinders(Finders):
         )
         written = _WrittenFiles(tree, named_reports(finder.command, finder.directory, tree.files))
         commands = SnapshotCommands(self._preparations, setup, log, written.collect)
-        try:
-            ended = await commands.run(f"{_REDIRECTION}\n{finder.command}", tree, seconds)
-        except AgentError as error:
-            if error.retryable:
-                raise
-            raise UnreadableFinder(failure_of_prepare(error).rpartition("\n")[2]) from error
-        if ended.failed_service is not None:
-            raise UnreadableFinder(ended.failed_service.reason, ended.failed_service.remedy)
-        if ended.sandbox == "none":
-            raise Unavailable("Sandbox", f"the finder can't run: {output_of(ended)}", "See `convoy doctor`")
+        ended = await commands.run(f"{_REDIRECTION}\n{finder.command}", tree, seconds)
+        if ended.failed_prerequisite is Prerequisite.SANDBOX:
+            raise Unavailable("Sandbox", f"the finder can't run: {ended.output}", ended.remedy)
+        if ended.failed_prerequisite is Prerequisite.SERVICE:
+            raise UnreadableFinder(ended.output, ended.remedy)
+        if ended.failed_prerequisite is not None:
+            raise UnreadableFinder(ended.cause)
         if ended.timed_out:
             raise UnreadableFinder(f"it was stopped after {seconds:.0f} s", "Raise task_deadline_seconds")
         if written.room < 0:
             raise UnreadableFinder(f"its output exceeds {MAX_OUTPUT_BYTES >> 20} MiB", _NARROW)
         if not written.texts[_FOLDER]:  # the shell has not reached the command, or its files were removed
-            raise UnreadableFinder(f"its output is lost ({output_of(ended)!r})")
+            raise UnreadableFinder(f"its output is lost ({ended.output!r})")
         return FinderRun(
             command=finder.command,
             status=0 if ended.is_overruled else ended.exit_code,

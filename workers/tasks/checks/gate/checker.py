@@ -7,31 +7,28 @@ from typing import Protocol
 
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
-from codeconvoy.workers.isolation.checkouts.passes import Reuse
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.schemas.named_checks import (
+    shell_line,
+)
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
-from codeconvoy.workers.isolation.sandbox.causes import with_cause
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
-from codeconvoy.workers.isolation.sandbox.junit import argument_for
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.checks.commands.junit import argument_for
+from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
-from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.checks.snapshot_commands import (
     SnapshotCommands,
-    failure_of,
-    failure_of_prepare,
-    output_of,
 )
-from codeconvoy.workers.tasks.checks.whole_check import run_check
+from codeconvoy.workers.tasks.checks.whole_check import cannot_start, run_check
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,60 +91,37 @@ class SandboxChecker(Checker):
     async def _run(self, request: CheckRequest) -> CheckRun:
         head = request.stack.head
         setup = CheckSetup.of_gate(head.base)
-        command = setup.recheck if request.arguments else setup.check
         below = await self.snapshots.read(head.name, head.changes)
         tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
         job_id = request.stack.items[request.prefix - 1].entry.job_id if request.prefix else request.job_id
         commands = SnapshotCommands(
             self.preparations, setup, request.log or CommandLog(), job_id=job_id, is_fresh=request.is_fresh
         )
-        try:
-            ended = await (
-                commands.run(command, tree, request.seconds, arguments=request.arguments)
-                if request.arguments
-                else run_check(
-                    commands, tree, request.seconds, request.reuse, stops_early=request.stops_early
-                )
+        if request.arguments:
+            outcome = await commands.run(setup.recheck, tree, request.seconds, arguments=request.arguments)
+        else:
+            outcome = await run_check(
+                commands, tree, request.seconds, request.reuse, stops_early=request.stops_early
             )
-        except AgentError as error:
-            if error.retryable:
-                raise
-            failed = CheckRun(
-                CheckOutcome.NOT_STARTED, failure_of_prepare(error), exit_code=-1, has_prepared=True
-            )
-            if isinstance(error, DownloadFailed) and not request.prefix:  # an outage makes no head red
-                raise Unavailable("A download", failed.cause, "It is retried") from error
-            return failed
-        output = output_of(ended) or "no output"
-        if ended.failed_service is not None:
-            if not request.prefix:  # a red head would let proposals land unchecked
-                raise ended.failed_service
-            # The gate then tries the head again, and blames a change only if the service works without it.
-            return CheckRun(
-                CheckOutcome.NOT_STARTED, with_cause(output, ended.failed_service.cause), exit_code=-1
-            )
-        if ended.sandbox == "none":
-            raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
-        outcome = _outcome(command, ended, output)
-        if outcome is not CheckOutcome.PASSED:
-            output = await asyncio.to_thread(failure_of, ended)
-        run = CheckRun(
-            outcome,
-            output,
-            exit_code=ended.exit_code,
-            seconds=ended.seconds,
-            is_remembered=ended.is_remembered,
-            has_older_pass=ended.has_older_pass,
-            is_fresh=ended.is_fresh,
-            has_prepared=ended.has_prepared,
-            earlier_failure=ended.earlier_failure,
-            is_incomplete=ended.is_incomplete,
+        # An outage makes no head red: that would let proposals land unchecked. After one on a prefix, the
+        # gate tries the head again, and blames the change only if the service or download works without it.
+        if outcome.failed_prerequisite is Prerequisite.SANDBOX or not (outcome.has_verdict or request.prefix):
+            raise Unavailable("Sandbox", f"the gate can't run the check: {outcome.output}", outcome.remedy)
+        junit = outcome.junit if outcome.junit and outcome.junit.tests else None
+        failed = junit.failed if junit else ()
+        files = _paths_from_every_folder(tree) if failed else set()
+        # A test's own output may look like a missing tool.
+        is_unstarted = not failed and cannot_start(
+            setup.recheck if request.arguments else shell_line(setup.check), outcome
         )
-        if ended.junit is None or not ended.junit.tests:
-            return run
-        files = _paths_from_every_folder(tree) if ended.junit.failed else set()
-        arguments = {str(test): argument_for(test, files) for test in ended.junit.failed}
-        return replace(run, report=ended.junit, arguments=arguments)
+        outcome = replace(
+            outcome,
+            status=CheckOutcome.NOT_STARTED if is_unstarted else outcome.status,
+            output=outcome.output or "no output",
+            junit=junit,
+            excerpt="",
+        )
+        return CheckRun(**vars(outcome), arguments={str(test): argument_for(test, files) for test in failed})
 
 
 def _paths_from_every_folder(tree: SnapshotTree) -> set[str]:
@@ -169,14 +143,3 @@ def with_prefix(
         if path not in unedited
     )
     return with_edits(tree, edits)
-
-
-def _outcome(command: str, ended: CommandOutcome, output: str) -> CheckOutcome:
-    if ended.timed_out:
-        return CheckOutcome.TIMED_OUT
-    if ended.exit_code == 0:
-        return CheckOutcome.PASSED
-    if ended.junit is not None and ended.junit.failed:  # a test's own output may look like a missing tool
-        return CheckOutcome.FAILED
-    has_started = ended.tests_passed or diagnose_check(command, ended.exit_code, output).has_started
-    return CheckOutcome.FAILED if has_started else CheckOutcome.NOT_STARTED

@@ -21,11 +21,11 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
-from codeconvoy.workers.isolation.sandbox.causes import NAMED_TESTS, describe_failed, shorten
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
+from codeconvoy.workers.tasks.checks.commands.causes import NAMED_TESTS, describe_failed, shorten
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.gate.bursts import burst_wait
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
@@ -127,14 +127,14 @@ class Gate:
             runs.append(await self._checks.run(request, self._step_id(head), runs))
             took = clock() - begun
         last = runs[-1]
-        await self._record_head(head, last.has_passed, last.output, last.is_fresh)
+        await self._record_head(head, last)
         return Checked(
             snapshot=head.changes,
             passed=last.has_passed,
             executed=True,
             exit_code=last.exit_code,
             detail=last.output,
-            reason="" if last.has_passed else last.cause,
+            reason=last.cause,
             is_remembered=last.is_remembered,
         )
 
@@ -144,21 +144,21 @@ class Gate:
             self._memories[head.name] = CheckMemory(
                 head.base, head.changes, slowest_pass=seconds, last_pass=seconds
             )
-        await self._record_head(head, has_passed=True)
+        await self._record_head(head, CheckRun(CheckOutcome.PASSED))
 
-    async def record_failure(self, head: WorkspaceView, output: str) -> None:
+    async def record_failure(self, head: WorkspaceView, output: str, cause: str) -> None:
         """Record that a snapshot has failed a run outside the gate."""
-        await self._record_head(head, has_passed=False, output=self._checks.clean(output))
+        clean = self._checks.clean
+        await self._record_head(head, CheckRun(CheckOutcome.FAILED, clean(output), cause=clean(cause)))
 
-    async def _record_head(
-        self, head: WorkspaceView, has_passed: bool, output: str = "", is_fresh: bool = False
-    ) -> None:
+    async def _record_head(self, head: WorkspaceView, run: CheckRun) -> None:
         """Record that the head is green or red, unless that is known."""
-        gate, is_fresh = head.gate, is_fresh and has_passed
-        is_known = gate.is_green_at(head.changes) if has_passed else gate.red == head.changes
+        gate, is_fresh = head.gate, run.is_fresh and run.has_passed
+        is_known = gate.is_green_at(head.changes) if run.has_passed else gate.red == head.changes
         if not is_known or (is_fresh and gate.fresh != head.changes):
+            output = "" if run.has_passed else run.output
             checked = HeadChecked(
-                head=head.changes, passed=has_passed, output="" if has_passed else output, is_fresh=is_fresh
+                head=head.changes, passed=run.has_passed, output=output, is_fresh=is_fresh, cause=run.cause
             )
             await self._checks.write(head.name, checked)
 
@@ -172,7 +172,7 @@ class Gate:
             evidence = self._evidence(stack, memory)
             if (is_green := judge_head(evidence)) is not None:
                 last = evidence.whole_runs(0)[-1]
-                await self._record_head(head, is_green, last.output, last.is_fresh)
+                await self._record_head(head, last)
                 gate = after_check(head.gate, head.changes, has_passed=is_green, is_fresh=last.is_fresh)
                 head = replace(head, gate=gate)
             match next_move(evidence):
@@ -260,7 +260,7 @@ class Gate:
             else:  # the head is run for blame, so no earlier pass counts
                 request = replace(request, job_id=stack.items[0].entry.job_id)
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
-            is_cut_short = ended.outcome is CheckOutcome.TIMED_OUT and seconds < limit
+            is_cut_short = ended.timed_out and seconds < limit
             # Once this prefix is the head, an older pass must not count as a run after the failure.
             place = 0 if ended.has_passed and ended.has_older_pass else order
             memory.add(prefix, replace(ended, is_cut_short=is_cut_short, order=place), clock() - begun)

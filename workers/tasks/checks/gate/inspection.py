@@ -15,12 +15,12 @@ from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
-from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange
-from codeconvoy.workers.isolation.sandbox.causes import find_failed_tests
-from codeconvoy.workers.isolation.sandbox.junit import JunitReport
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.causes import find_failed_tests
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest, with_prefix
 from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
@@ -72,7 +72,7 @@ class Inspection:
         )
         changed = list[CheckFinding]()
         if basis is Basis.UNCHECKED:  # a later change may mend the rest, and the job would then succeed
-            outputs = (run.output for run in self.memory.runs_on(0))
+            outputs = (text for run in self.memory.runs_on(0) for text in (run.output, run.cause))
             failures = [test for output in outputs for test in find_failed_tests(output) or [output]]
             rewritten = by_runs.failing_among(own.tests.edited, failures)
             findings = own.findings + [
@@ -187,7 +187,7 @@ class Inspection:
 
 
 def _result_of(run: CheckRun) -> RunResult:
-    report = run.report or JunitReport()
+    report = run.junit or JunitReport()
     tests = (report.passed, report.failed, report.skipped)
     passed, failed, skipped = (frozenset(str(one) for one in some if not one.is_module) for some in tests)
     return RunResult(run.has_passed, run.output, passed, failed, skipped)

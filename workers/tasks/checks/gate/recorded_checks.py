@@ -44,7 +44,9 @@ class RecordedChecks:
         try:
             await self.write(head.name, begun)
             run = await self.checker.run(request)
-            run = replace(run, output=self.clean(run.output), tests=request.tests)
+            run = replace(
+                run, output=self.clean(run.output), cause=self.clean(run.cause), tests=request.tests
+            )
             return run
         finally:
             try:
@@ -78,7 +80,7 @@ class RecordedChecks:
             head=begun.head,
             tasks=begun.tasks,
             is_recheck=begun.is_recheck,
-            outcome=run.outcome,
+            outcome=run.status,
             seconds=seconds,
             is_flaky=is_flaky,
             is_remembered=run.is_remembered,

@@ -5,7 +5,7 @@ import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,9 +3,6 @@
 Queued proposals are stacked on the head. Prefix n is the head with the first n of them, so prefix 0 is the
 head. The whole stack is checked first. If it fails, shorter prefixes are checked, until one can land or the
 first proposal fails alone.
-
-Blame needs evidence: the same failure before and after a run of the head that lacks it. Neither one flaky run
-nor one outage, however long, can cause all three.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -13,7 +10,8 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
-from codeconvoy.workers.isolation.sandbox.junit import JunitReport
+from codeconvoy.workers.tasks.checks.blame import Blame, Observation, assign_blame
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.gate.regressions import Regressions, find_regressions
 
 FAILURES, FLAKY_FAILURES = 2, 4
@@ -22,53 +20,23 @@ MAX_RECHECKED = 50
 """Failed tests with which the culprit is searched."""
 
 
-@dataclass(frozen=True, slots=True)
-class CheckRun:
-    """The result of one run of the check."""
+@dataclass(frozen=True, kw_only=True)
+class CheckRun(CommandOutcome):
+    """An outcome of the check, with its place in the search. `junit` is None unless it lists a test."""
 
-    outcome: CheckOutcome
-    output: str = ""
-    """The end of the output. If the run has failed, the last line is the cause."""
-    report: JunitReport | None = None
-    """None: there is no report, or it lists no test."""
     tests: tuple[str, ...] = ()
     """The tests to which the run was limited; empty: it was the whole check."""
-    exit_code: int = 0
     is_cut_short: bool = False
     """The run was stopped before the gate's time limit, because it took far longer than those that pass."""
     arguments: Mapping[str, str] = field(default_factory=dict)
     """The argument of `recheck` for each failed test; empty if the test can't be named."""
     order: int = 0
     """A run with a higher number has begun after this one had ended."""
-    seconds: float = 0.0
-    """The time of its slowest command, including those that were not run again."""
-    is_remembered: bool = False
-    """No command was run: each has passed before."""
-    has_older_pass: bool = False
-    """At least one command was not run again."""
-    is_fresh: bool = False
-    """The run has reused nothing but downloads."""
-    has_prepared: bool = False
-    """`prepare` has run for it."""
-    earlier_failure: str = ""
-    """The cause of a failure on the same files, which may have been seen outside of the gate."""
-    is_incomplete: bool = False
-    """A failure has stopped other commands, which might have failed too."""
 
     @property
     def failed_tests(self) -> frozenset[str]:
         """The names of the failures in the run's report."""
-        return frozenset(map(str, self.report.failed if self.report else ()))
-
-    @property
-    def cause(self) -> str:
-        """The line that explains a failed run."""
-        return self.output.rpartition("\n")[2]
-
-    @property
-    def has_passed(self) -> bool:
-        """Whether the run has passed."""
-        return self.outcome is CheckOutcome.PASSED
+        return frozenset(map(str, self.junit.failed if self.junit else ()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,10 +68,10 @@ class Evidence:
 
     def regressions(self, prefix: int, run: CheckRun) -> Regressions:
         """Return the tests that are worse in a run on a prefix than on the head."""
-        if run.report is None:
+        if run.junit is None:
             return Regressions()
-        head = [one.report for one in latest_failures(self.whole_runs(0)) if one.report]
-        return find_regressions(head, run.report, self.deleted.get(prefix, ()), is_alone=prefix == 1)
+        head = [one.junit for one in latest_failures(self.whole_runs(0)) if one.junit]
+        return find_regressions(head, run.junit, self.deleted.get(prefix, ()), is_alone=prefix == 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,15 +139,15 @@ def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
 def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
     """Return whether the red head explains a failed run."""
     if (
-        run.outcome is not CheckOutcome.FAILED
-        or run.report is None
+        run.status is not CheckOutcome.FAILED
+        or run.junit is None
         or run.is_incomplete
         or evidence.regressions(prefix, run).names
     ):
         return False
     # If all tests pass, a later step of the check fails, which the head may never have reached.
-    on_head = (one.report.tests for one in latest_failures(evidence.whole_runs(0)) if one.report)
-    return bool(run.report.failed) or (prefix == 1 and run.report.tests >= max(on_head))
+    on_head = (one.junit.tests for one in latest_failures(evidence.whole_runs(0)) if one.junit)
+    return bool(run.junit.failed) or (prefix == 1 and run.junit.tests >= max(on_head))
 
 
 def _on_red_head(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
@@ -212,7 +180,7 @@ def _recheck(evidence: Evidence, failing: int, tests: tuple[str, ...]) -> RunChe
     if first_bad - last_good > 1:
         return RunChecks(_spread(last_good, first_bad, evidence.width), tests)
     if last_good > 0:
-        is_conclusive = runs[last_good].report is not None
+        is_conclusive = runs[last_good].junit is not None
         return RunChecks((last_good,)) if is_conclusive or first_bad < failing else None
     # Only a whole report can be compared with that of a red head.
     return _prove(evidence, tests if judge_head(evidence) and not evidence.is_flaky else ())
@@ -228,10 +196,13 @@ def _prove(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | Blame
         if not run.tests and run.order < head.order
     ]
     failures = [run for run in evidence.runs[1] if run.tests == tests] if tests else alone
-    if not before:
-        return RunChecks((0,))
-    if not failures or failures[-1].order <= head.order:
-        return RunChecks((1,), tests)
+    history = [
+        *(Observation.FAILS_WITH for _ in before),
+        Observation.PASSES_WITHOUT,  # a red head passes the tests that are regressions
+        *(Observation.FAILS_WITH for run in failures[-1:] if run.order > head.order),
+    ]
+    if (blame := assign_blame(history)) is not Blame.CHANGE:
+        return RunChecks((1,), tests) if blame is Blame.RUN_WITH else RunChecks((0,))
     found = evidence.regressions(1, failures[-1])
     # Without names, the failure of a longer prefix is no proof: that may have its own culprit. A change that
     # always fails, each time in another test, is at fault all the same.

@@ -11,26 +11,26 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.schemas.events import Entry, Mode
-from codeconvoy.schemas.excerpts import last_lines, without_colours
+from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
-from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange
-from codeconvoy.workers.isolation.sandbox.causes import find_cause, shorten
 from codeconvoy.workers.isolation.sandbox.directory import Directory
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
-from codeconvoy.workers.isolation.sandbox.services import SandboxServices
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.tasks.checks.blame import Blame, investigate
+from codeconvoy.workers.tasks.checks.commands.causes import shorten
+from codeconvoy.workers.tasks.checks.commands.preparation import PrepareFailed, outcome_of_prepare
 from codeconvoy.workers.tasks.checks.hooks.managers import (
     CONFIGURATION,
     FAILED_HOOK,
     MISSING_TOOL,
     manager_of,
 )
-from codeconvoy.workers.tasks.checks.snapshot_commands import OUTPUT_CHARS, SnapshotCommands, limits_on
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 MAX_SAMPLES = 30
 """Files on which the hooks are tried before a job."""
@@ -71,12 +71,8 @@ class HookResult:
     """Why they can't judge any change, in one line."""
     edits: Sequence[FileChange] = ()
     """The files that they have changed, as edits of the tree before the change."""
-
-    @property
-    def cause(self) -> str:
-        """The refusal in one line."""
-        failed = FAILED_HOOK.findall(self.refusal)
-        return shorten(f"{failed[-1]} failed") if failed else find_cause(self.refusal)
+    cause: str = ""
+    """The refusal in one line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,13 +91,31 @@ class HookRunner:
         Raises:
             Unavailable: there is no sandbox.
         """
-        changed = after.files.since(before.files)
-        return await self._judge(before, after, before, any(map(CONFIGURATION.search, changed)))
+        may_be_broken = any(map(CONFIGURATION.search, after.files.since(before.files)))
+        changed = unchanged = HookResult()
+
+        async def refuses_change() -> bool:
+            nonlocal changed
+            changed = await self._run(before, after)
+            # If the change edits the hooks, a missing tool may be its fault.
+            if not may_be_broken and (missing := _missing_tool(changed)):
+                changed = HookResult(obstacle=missing)
+            return bool(changed.refusal)
+
+        async def accepts_no_change() -> bool:
+            nonlocal unchanged
+            unchanged = HookResult(obstacle=await self._obstacle_without_change(before))
+            return not unchanged.obstacle
+
+        blame = await investigate(refuses_change, accepts_no_change)
+        return unchanged if blame is Blame.BASELINE else changed
 
     async def describe(self, tree: SnapshotTree) -> str:
         """Try the hooks on one file of each type, and return a line for the user on whether they run."""
         before = tree.changed(dict.fromkeys(_samples(tree.committed.keys() & tree.files.keys())))
-        if obstacle := (await self._judge(before, tree, tree, may_be_broken=False)).obstacle:
+        result = await self._run(before, tree)
+        obstacle = result.obstacle or _missing_tool(result)
+        if obstacle := obstacle or (result.refusal and await self._obstacle_without_change(tree)):
             return f"Warning: {self.warning(obstacle)}"
         return f"Hooks: {self.hooks!r} runs on each agent's changed files"
 
@@ -109,21 +123,10 @@ class HookRunner:
         """Return the sentence for hooks that can't run."""
         return f"the hooks can't run, so changes land without {self.hooks!r}: {obstacle}"
 
-    async def _judge(
-        self, before: SnapshotTree, after: SnapshotTree, unchanged: SnapshotTree, may_be_broken: bool
-    ) -> HookResult:
-        """Run the hooks. If the change edits them (`may_be_broken`), a missing tool may be its fault."""
-        result = await self._run(before, after)
-        if not result.refusal:
-            return result
-        missing = next(filter(MISSING_TOOL.search, result.refusal.splitlines()), "")
-        if missing and not may_be_broken:
-            return HookResult(obstacle=shorten(missing))
+    async def _obstacle_without_change(self, tree: SnapshotTree) -> str:
         self.commands.log.note("[the hooks run again, without any change]")
-        empty = await self._run(unchanged, unchanged)
-        if empty.refusal:
-            return HookResult(obstacle=f"they fail without any change: {empty.cause}")
-        return empty if empty.obstacle else result
+        result = await self._run(tree, tree)
+        return f"they fail without any change: {result.cause}" if result.refusal else result.obstacle
 
     async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
         commands, manager = self.commands, manager_of(self.hooks)
@@ -137,41 +140,31 @@ class HookRunner:
             is_reconfigured = any(matches(manager.inputs, path) for path in after.files.since(before.files))
             tools = await installer.prepare(after if is_reconfigured else before)
         except AgentError as error:
-            if error.retryable:
-                raise
+            outcome = outcome_of_prepare(error)
             if isinstance(error, DownloadFailed):  # the control run would find its results in the cache
                 return HookResult(obstacle=f"a download failed ({error.cause})")
-            return HookResult(
-                refusal=error.reason.replace(f"{manager.install!r} has", "their installation has")
-            )
-        limits = limits_on(after, self.seconds)
-        for result in filter(None, (prepared, tools)):
-            limits = result.add_room(limits)
-        async with await open_sandbox(limits, commands.preparations.policy.for_project(after.clone)) as place:
-            await fill_sandbox(after, prepared, place)
-            if tools is not None:
-                await tools.install(place)
-            servers = SandboxServices(
-                place, setup.services, commands.log, directory=setup.directory, read_only=after.shared
-            )
-            try:
-                await servers.start()
-                base = await asyncio.to_thread(before.commit)
-                session = await place.start(
-                    ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory],
-                    read_only=after.shared,
-                    stderr=asyncio.subprocess.STDOUT,
-                )
-                status, tail = await commands.log.record(self.hooks, session, limits.output_bytes)
-                if status != 0:
-                    await servers.verify()
-            except ServiceFailed as failed:
-                return HookResult(obstacle=failed.cause)
-            output = last_lines(without_colours(tail.decode(errors="replace")).strip(), OUTPUT_CHARS)
-            if session.timed_out:
-                output += f"\nstopped after {self.seconds:.0f} s"
-            refusal = (output or f"exit status {status}") if status else ""
-            return HookResult(refusal, edits=await place.in_thread(_read_edits, place, before))
+            if isinstance(error, PrepareFailed) and error.command == manager.install:
+                return HookResult(error.describe("their installation"), cause=outcome.cause)
+            return HookResult(outcome.output, cause=outcome.cause)
+        base = await asyncio.to_thread(before.commit)
+        argv = ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory]
+        try:
+            async with commands.open(after, self.seconds, prepared, tools) as project:
+                outcome = await project.run(argv, label=self.hooks)
+                edits = await project.sandbox.in_thread(_read_edits, project.sandbox, before)
+        except ServiceFailed as failed:
+            return HookResult(obstacle=failed.cause)
+        if outcome.has_passed:
+            return HookResult(edits=edits)
+        refusal = without_colours(outcome.output) or outcome.cause
+        failed_hooks = FAILED_HOOK.findall(refusal)
+        cause = shorten(f"{failed_hooks[-1]} failed") if failed_hooks else outcome.cause
+        return HookResult(refusal, edits=edits, cause=cause)
+
+
+def _missing_tool(result: HookResult) -> str:
+    """Return the line of a refusal that reports a program which the sandbox lacks."""
+    return shorten(next(filter(MISSING_TOOL.search, result.refusal.splitlines()), ""))
 
 
 async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: SnapshotTree) -> Checked:
@@ -181,10 +174,10 @@ async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: Snapshot
     return msgspec.structs.replace(preflight, reason=f"{preflight.reason}\n{await runner.describe(tree)}")
 
 
-def _read_edits(place: Sandbox, tree: SnapshotTree) -> list[FileChange]:
+def _read_edits(sandbox: Sandbox, tree: SnapshotTree) -> list[FileChange]:
     """Read the files that the script has listed, as edits of a tree."""
     edits, room = [], MAX_PROPOSAL_BYTES
-    with Directory(place.home) as home:
+    with Directory(sandbox.home) as home:
         for mode, blob, name in _LISTED.findall(home.read(f"{_EDITS}/list", MAX_PROPOSAL_BYTES) or b""):
             path, entry, content = os.fsdecode(name), None, None
             if mode in _MODES:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
-from codeconvoy.workers.isolation.sandbox.causes import find_cause
+from codeconvoy.workers.tasks.checks.commands.causes import find_cause
 from codeconvoy.workers.tasks.checks.preflight.missing_environment import DOCKER_COMMAND_FAILS, NO_DOCKER
 
 _NOT_EXECUTABLE, _NOT_FOUND = 126, 127

@@ -21,12 +21,15 @@ from pathlib import Path
 import msgspec
 import pygit2
 
+from codeconvoy.schemas.named_checks import (
+    shell_line,
+)
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox import read_probe
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.isolation.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 MAX_CANDIDATES = 100
@@ -72,9 +75,9 @@ async def find_used_files(commands: SnapshotCommands, tree: SnapshotTree, second
     paths = {posixpath.relpath(f"/{path}", f"/{commands.setup.directory}"): path for path in candidates}
     probe = [sys.executable, "-I", "-S", "-c", inspect.getsource(read_probe)]
     silent = replace(commands, log=CommandLog()).with_setup(check_report="")
-    arguments = [*probe, commands.setup.check, str(seconds), *paths]
+    arguments = [*probe, shell_line(commands.setup.check), str(seconds), *paths]
     outcome = await silent.run('exec "$@"', tree, seconds + _SPARE_SECONDS, arguments=arguments)
-    lines = outcome.output_tail.decode(errors="replace").splitlines()
+    lines = outcome.output.splitlines()
     return [path for given, path in paths.items() if json.dumps(given) in lines]
 
 

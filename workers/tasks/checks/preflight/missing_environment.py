@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.workers.isolation.sandbox.causes import plain_lines, shorten
+from codeconvoy.workers.tasks.checks.commands.causes import plain_lines, shorten
 
 _SERVER = (
     "Each sandbox has its own localhost, without your servers. Start the server there: "

@@ -7,15 +7,17 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.named_checks import (
+    shell_line,
+)
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
-from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing
-from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import (
     declared_packages,
     diagnose_check,
@@ -25,10 +27,6 @@ from codeconvoy.workers.tasks.checks.preflight.ignored_files import name_ignored
 from codeconvoy.workers.tasks.checks.preflight.missing_environment import find_lack
 from codeconvoy.workers.tasks.checks.snapshot_commands import (
     SnapshotCommands,
-    cause_of,
-    failure_of,
-    failure_of_prepare,
-    output_of,
 )
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 
@@ -62,17 +60,11 @@ async def run_preflight(
     setup = commands.setup
     check_directory(tree, setup.directory)
     missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
-    try:
-        outcome = await run_check(commands, tree, seconds, reuse)
-    except AgentError as error:
-        if error.retryable:
-            raise
-        if isinstance(error, DownloadFailed):
-            remedy, failure = missing + error.remedy, AgentError(error.failure)
-        else:
-            remedy, failure = missing + remedy_for_prepare(setup.prepare, error.reason), error
-        output, _, cause = failure_of_prepare(failure).rpartition("\n\n")
-        reason = f"{cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
+    outcome = await run_check(commands, tree, seconds, reuse)
+    if outcome.failed_prerequisite in (Prerequisite.PREPARE, Prerequisite.DOWNLOAD):
+        output = outcome.output
+        remedy = missing + (outcome.remedy or remedy_for_prepare(setup.prepare, output))
+        reason = f"{outcome.cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
         return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
     found = await asyncio.to_thread(_judge, outcome, tree, setup, seconds)
     remedy = missing + found.remedy if found.is_red else found.remedy
@@ -83,12 +75,11 @@ async def run_preflight(
 
 
 def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
-    output, code = output_of(outcome), outcome.exit_code
+    output, code = outcome.output, outcome.exit_code
     checked = partial(Checked, passed=code == 0, exit_code=code, detail=output, seconds=outcome.seconds)
-    if outcome.failed_service is not None:
-        return checked(executed=False, reason=output, remedy=outcome.failed_service.remedy)
-    if outcome.sandbox == "none":
-        return checked(executed=False, reason=f"there is no sandbox: {output}", remedy="See `convoy doctor`")
+    if outcome.failed_prerequisite is not None:
+        prefix = "there is no sandbox: " if outcome.failed_prerequisite is Prerequisite.SANDBOX else ""
+        return checked(executed=False, reason=prefix + output, remedy=outcome.remedy)
     if code == 0:
         reason = "the check passes" if setup.check else "prepare succeeds"
         if outcome.is_remembered and setup.check:
@@ -100,9 +91,9 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
     problem = outcome.junit.problem if outcome.junit else ""
     if outcome.is_overruled and problem:
         return checked(executed=False, reason=f"the check passes, but {problem}", remedy=REPORT_REMEDY)
-    red = partial(checked, is_red=True, detail=failure_of(outcome))
+    red = partial(checked, is_red=True, cause=outcome.cause)
     packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
-    found = diagnose_check(setup.check, code, output, packages, is_prepared=bool(setup.prepare))
+    found = diagnose_check(shell_line(setup.check), code, output, packages, is_prepared=bool(setup.prepare))
     if not (found.has_started or outcome.tests_passed):
         reason = f"the check can't start (exit status {code}): {found.cause}"
         remedy = ". ".join(filter(None, (found.remedy, problem and REPORT_REMEDY)))
@@ -110,7 +101,7 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
     if lack := find_lack(outcome.excerpt, partial(_is_ignored_file, tree, setup.directory)):
         reason = f"the check needs {lack.thing}, which the sandbox lacks: {lack.line}"
         return red(executed=False, reason=reason, remedy=lack.remedy)
-    reason = f"the check fails before any change (exit status {code}): {cause_of(outcome)}"
+    reason = f"the check fails before any change (exit status {code}): {outcome.cause}"
     if outcome.junit is not None and outcome.junit.failed:
         return red(executed=True, reason=reason, remedy=found.remedy)
     why = problem or ("its report lists no failed test" if outcome.junit else "it has no check_report")

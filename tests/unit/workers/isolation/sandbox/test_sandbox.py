@@ -15,11 +15,12 @@ import psutil
 import pytest
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.isolation.sandbox import cgroups, command_run, namespaces, sandbox
-from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.sandbox import cgroups, namespaces, sandbox
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.support.directories import copy_of
+from tests.support.sandboxed import run_sandboxed
 from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.sandbox
@@ -51,9 +52,7 @@ def either(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> I
 
 def run(command: Sequence[str] | str, checkout: Path, limits: Limits = Limits()) -> CommandOutcome:
     return asyncio.run(
-        command_run.run(
-            command, copy_of(checkout), limits, policy=SandboxPolicy(unsandboxed=True), tests=False
-        )
+        run_sandboxed(command, copy_of(checkout), limits, policy=SandboxPolicy(unsandboxed=True))
     )
 
 
@@ -78,7 +77,7 @@ def gone(marker: str) -> bool:
 
 def test_the_interpreter_works_and_imports_from_the_checkout(checkout: Path, either: str) -> None:
     outcome = run(python("import ssl, sqlite3, pkg.mod; print(pkg.mod.VALUE)"), checkout)
-    assert (outcome.exit_code, outcome.output_tail, outcome.sandbox) == (0, b"41\n", either)
+    assert (outcome.exit_code, outcome.output, outcome.sandbox) == (0, "41", either)
     assert not outcome.timed_out
 
 
@@ -88,7 +87,7 @@ def test_exit_codes_pass_through(checkout: Path, either: str, command: str, code
 
 
 def test_signals_are_as_a_shell_expects_them(checkout: Path, either: str) -> None:
-    assert run("yes | head -1; true", checkout).output_tail == b"y\n"  # `yes` is ended by SIGPIPE
+    assert run("yes | head -1; true", checkout).output == "y"  # `yes` is ended by SIGPIPE
 
 
 def test_the_command_works_on_a_copy_of_the_checkout(checkout: Path, either: str) -> None:
@@ -96,7 +95,7 @@ def test_the_command_works_on_a_copy_of_the_checkout(checkout: Path, either: str
     (checkout / "tool").chmod(0o755)
     (checkout / "link").symlink_to("pkg/mod.py")
     outcome = run("./tool && echo x > pkg/mod.py && rm link && chmod 0 pkg && echo done", checkout)
-    assert outcome.output_tail == b"VALUE = 41\nVALUE = 41\ndone\n"
+    assert outcome.output == "VALUE = 41\nVALUE = 41\ndone"
     assert (checkout / "link").read_text() == "VALUE = 41\n"
 
 
@@ -104,8 +103,8 @@ def test_network_is_unreachable(checkout: Path) -> None:
     listener = "import socket; s = socket.create_server(('127.0.0.1', 0)); print(s.getsockname()[1])"
     assert run(python(listener), checkout).exit_code == 0  # its own loopback is there
     devices = run(python("import socket; print(*dict(socket.if_nameindex()).values())"), checkout)
-    assert b"lo" in devices.output_tail.split()
-    assert run("tail -n +2 /proc/net/route", checkout).output_tail == b"", "no route leads out"
+    assert "lo" in devices.output.split()
+    assert run("tail -n +2 /proc/net/route", checkout).output == "", "no route leads out"
 
 
 def test_the_workers_python_may_be_reached_through_links(checkout, tmp_path, monkeypatch):
@@ -115,14 +114,14 @@ def test_the_workers_python_may_be_reached_through_links(checkout, tmp_path, mon
         (tmp_path / name).symlink_to(target)
         target = str(tmp_path / name)
     monkeypatch.setattr(sys, "executable", target)
-    assert run(python("print('ran')"), checkout).output_tail == b"ran\n"
+    assert run(python("print('ran')"), checkout).output == "ran"
 
 
 def test_a_server_of_the_host_is_unreachable(checkout: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = server.getsockname()
         code = f"import socket; socket.create_connection({address}, 5)"
-        assert b"Connection refused" in run(python(code), checkout).output_tail
+        assert "Connection refused" in run(python(code), checkout).output
 
 
 def test_files_and_environment_of_the_host_are_hidden(
@@ -133,24 +132,24 @@ def test_files_and_environment_of_the_host_are_hidden(
     monkeypatch.setenv("API_KEY", "hunter2")
     look = f"cat {secret}; cat /etc/shadow /etc/passwd; cat /proc/*/environ; env; ls -A $HOME /home"
     outcome = run(look, checkout)
-    assert b"hunter2" not in outcome.output_tail
-    assert b"root:" not in outcome.output_tail
-    assert b"API_KEY" not in outcome.output_tail
-    assert b"PYTHONHASHSEED" in outcome.output_tail  # /proc was read
+    assert "hunter2" not in outcome.output
+    assert "root:" not in outcome.output
+    assert "API_KEY" not in outcome.output
+    assert "PYTHONHASHSEED" in outcome.output  # /proc was read
 
 
 def test_the_environment_is_clean_without_the_wall_too(
     checkout: Path, monkeypatch: pytest.MonkeyPatch, either: str
 ) -> None:
     monkeypatch.setenv("API_KEY", "hunter2")
-    assert b"hunter2" not in run("env", checkout).output_tail
+    assert "hunter2" not in run("env", checkout).output
 
 
 def test_only_the_checkout_and_tmp_are_writable(checkout: Path) -> None:
     outcome = run(
         "for d in / /usr /dev /etc /proc; do touch $d/x && echo wrote $d; done; touch /tmp/x x", checkout
     )
-    assert b"wrote" not in outcome.output_tail
+    assert "wrote" not in outcome.output
     assert outcome.exit_code == 0
 
 
@@ -167,7 +166,7 @@ def test_processes_are_bounded(checkout: Path) -> None:
     )
     outcome = run(python(code), checkout, Limits(processes=20, wall_seconds=30))
     assert outcome.unset_limits == ()
-    assert 10 <= int(outcome.output_tail) <= 24
+    assert 10 <= int(outcome.output) <= 24
 
 
 def test_a_fork_bomb_ends(checkout: Path) -> None:
@@ -186,7 +185,7 @@ def test_memory_is_bounded_for_all_processes_together(checkout: Path) -> None:
     )
     outcome = run(python(code), checkout, Limits(memory_bytes=150 * MIB, wall_seconds=60))
     assert outcome.unset_limits == ()
-    assert outcome.exit_code == 137 or outcome.output_tail == b"True\n"
+    assert outcome.exit_code == 137 or outcome.output == "True"
 
 
 def test_memory_is_bounded(checkout: Path, either: str) -> None:
@@ -194,7 +193,7 @@ def test_memory_is_bounded(checkout: Path, either: str) -> None:
         python("x = bytearray(400 * 2**20); print('got it')"), checkout, Limits(memory_bytes=150 * MIB)
     )
     assert outcome.exit_code != 0
-    assert b"got it" not in outcome.output_tail
+    assert "got it" not in outcome.output
 
 
 def test_files_in_memory_are_bounded_too(checkout: Path) -> None:
@@ -204,7 +203,7 @@ def test_files_in_memory_are_bounded_too(checkout: Path) -> None:
 
 def test_file_size_and_cpu_time_are_bounded(checkout: Path, either: str) -> None:
     outcome = run("head -c 3000000 /dev/zero > big; stat -c %s big", checkout, Limits(file_bytes=1000_000))
-    assert b"1000000" in outcome.output_tail
+    assert "1000000" in outcome.output
     outcome = run("while :; do :; done", checkout, Limits(cpu_seconds=1, wall_seconds=60))
     assert outcome.exit_code == 137
     assert not outcome.timed_out
@@ -213,9 +212,9 @@ def test_file_size_and_cpu_time_are_bounded(checkout: Path, either: str) -> None
 def test_of_endless_output_the_end_is_kept(checkout: Path, either: str) -> None:
     outcome = run("yes; true", checkout, Limits(wall_seconds=0.3, output_bytes=1000))
     assert outcome.timed_out
-    assert 999 <= len(outcome.output_tail) <= 1000
-    assert outcome.output_tail.endswith(b"\nstopped after 0.3 s, its time limit\n")
-    assert run("yes | head -100000; echo the end", checkout).output_tail.endswith(b"y\nthe end\n")
+    assert 999 <= len(outcome.output) <= 1000
+    assert outcome.output.endswith("\nstopped after 0.3 s, its time limit")
+    assert run("yes | head -100000; echo the end", checkout).output.endswith("y\nthe end")
 
 
 @pytest.mark.parametrize(
@@ -232,7 +231,7 @@ def test_the_time_limit_kills_all_descendants(checkout: Path, either: str, escap
 def test_what_is_left_in_the_background_is_killed(checkout: Path, either: str) -> None:
     marker = f"2345.{os.getpid()}{either == 'bubblewrap':d}"
     outcome = run(f"sleep {marker} > /dev/null 2>&1 & echo done", checkout, Limits(wall_seconds=60))
-    assert outcome.output_tail == b"done\n"
+    assert outcome.output == "done"
     assert gone(marker)
 
 
@@ -241,7 +240,7 @@ def test_cancelling_kills_all_descendants(checkout: Path, either: str) -> None:
 
     async def cancelled() -> None:
         task = asyncio.create_task(
-            command_run.run(
+            run_sandboxed(
                 f"sleep {marker}", copy_of(checkout), Limits(), policy=SandboxPolicy(unsandboxed=True)
             )
         )
@@ -261,12 +260,12 @@ def test_a_killed_worker_takes_its_command_along(checkout: Path, either: str) ->
     code = f"""
 import asyncio
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.isolation.sandbox import command_run, limits, policy, sandbox
+from codeconvoy.workers.isolation.sandbox import limits, policy, sandbox
 def missing(): raise Unavailable("Sandbox", "", "")
 {missing}
 command = "trap '' TERM; (setsid sleep {marker} &); sleep {marker}"
 lenient = policy.SandboxPolicy(unsandboxed=True)
-asyncio.run(command_run.run(command, lambda checkout: None, limits.Limits(), policy=lenient))
+asyncio.run(run_sandboxed(command, lambda checkout: None, limits.Limits(), policy=lenient))
 """
     with subprocess.Popen(python(code)) as worker:
         while not running(marker):
@@ -279,9 +278,9 @@ def test_without_bubblewrap_nothing_runs_unless_allowed(
     checkout: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(sandbox, "bubblewrap", no_bubblewrap)
-    outcome = asyncio.run(command_run.run(f"touch {tmp_path}/ran", copy_of(checkout), Limits()))
+    outcome = asyncio.run(run_sandboxed(f"touch {tmp_path}/ran", copy_of(checkout), Limits()))
     assert (outcome.exit_code, outcome.sandbox) == (-1, "none")
-    assert b"CONVOY_UNSANDBOXED" in outcome.output_tail
+    assert "CONVOY_UNSANDBOXED" in outcome.output
     assert not (tmp_path / "ran").exists()
     allowed = run(f"touch {tmp_path}/ran", checkout)
     assert (allowed.sandbox, allowed.unset_limits) == ("unsandboxed", ("files",))
@@ -311,14 +310,14 @@ def test_limits_hold_without_cgroups_too(
     monkeypatch.setattr(cgroups, "create", lambda memory_bytes, processes: ())
     outcome = run(python("x = bytearray(400 * 2**20)"), checkout, Limits(memory_bytes=200 * MIB))
     assert outcome.exit_code == 1  # what one process asks for at once is refused
-    assert b"MemoryError" in outcome.output_tail
+    assert "MemoryError" in outcome.output
     assert "memory" not in outcome.unset_limits
     code = (
         "import os, time\nfor _ in range(4):\n    if not os.fork(): x = bytearray(60 * 2**20); time.sleep(60)"
     )
     outcome = run(python(f"{code}\ntime.sleep(60)"), checkout, Limits(memory_bytes=150 * MIB))
     assert outcome.exit_code == 137
-    assert b"killed the command for its memory: over 150 MiB" in outcome.output_tail
+    assert "killed the command for its memory: over 150 MiB" in outcome.output
 
 
 def test_a_limit_that_nothing_holds_is_named_and_refused(
@@ -326,11 +325,11 @@ def test_a_limit_that_nothing_holds_is_named_and_refused(
 ) -> None:
     monkeypatch.setattr(cgroups, "create", lambda memory_bytes, processes: ())
     monkeypatch.setattr(sandbox, "_START_LAUNCHER", BLIND + sandbox._START_LAUNCHER)
-    outcome = asyncio.run(command_run.run("echo ran", copy_of(checkout), Limits()))
+    outcome = asyncio.run(run_sandboxed("echo ran", copy_of(checkout), Limits()))
     assert (outcome.exit_code, outcome.sandbox, outcome.unset_limits) == (-1, "none", ("memory",))
-    assert b"ran" not in outcome.output_tail
+    assert "ran" not in outcome.output
     allowed = run("echo ran", checkout)
-    assert (allowed.output_tail, allowed.sandbox, allowed.unset_limits) == (
+    assert (allowed.output, allowed.sandbox, allowed.unset_limits) == (
         b"ran\n",
         "bubblewrap",
         ("memory",),

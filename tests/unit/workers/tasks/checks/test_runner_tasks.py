@@ -2,6 +2,7 @@
 
 import asyncio
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,9 +10,9 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Work
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
-from codeconvoy.workers.tasks.checks.comparison import cause_in
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.executor import RunnerTasks
+from codeconvoy.workers.tasks.checks.sandbox_tasks import SandboxTasks
 from tests.support.git_repos import repository
 from tests.support.git_world import GitWorld
 from tests.support.task_world import a_task
@@ -37,7 +38,10 @@ def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work, directory: s
     world.edit(edits)
 
     async def go() -> Proposed:
-        runner = RunnerTasks(FileReader(world.log, world.cache), "runner/1", Preparations(world.cache))
+        files = FileReader(world.log, world.cache)
+        runner = RunnerTasks(
+            Mock(), world.log, SandboxTasks(files, "runner/1", Preparations(world.cache), Mock())
+        )
         try:
             return await runner.execute(
                 a_task(work, path="test_a.py", after=1, role="runner", directory=directory)
@@ -72,12 +76,6 @@ def test_tests_run_in_the_projects_environment_and_not_in_the_workers(tmp_path: 
     made = run(tmp_path, edits, RunWork(command=COMMAND, subjects=("a.py",), prepare=prepare), directory)
     assert isinstance(made.result, Tested)
     assert made.result.outcome == "passed", made.result.detail
-
-
-def test_the_cause_of_a_failed_run_is_its_last_error_or_its_last_line() -> None:
-    assert cause_in("E   ValueError: 3\n  raise\nFAILED (errors=1)\n\n") == "ValueError: 3"
-    assert cause_in("sh: 1: jest: not found\n") == "sh: 1: jest: not found"
-    assert cause_in("") == "without output"
 
 
 def test_a_check_sees_the_whole_snapshot(tmp_path: Path) -> None:

@@ -5,8 +5,8 @@ import struct
 import pytest
 
 from codeconvoy.workers.isolation.sandbox import seccomp
-from codeconvoy.workers.isolation.sandbox.command_run import read_report
 from codeconvoy.workers.isolation.sandbox.launcher.child import counts_processes_by_namespace
+from codeconvoy.workers.tasks.checks.commands.reported_tests import read_report
 
 
 @pytest.mark.parametrize(

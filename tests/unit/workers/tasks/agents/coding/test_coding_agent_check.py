@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
-from codeconvoy.workers.isolation.checkouts.preparation import Preparations
-from codeconvoy.workers.isolation.sandbox.command_run import not_executed
 from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations, outcome_of_prepare
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.checkout_world import CheckoutWorld, collect
 
@@ -29,7 +29,7 @@ CHECK = "grep -q one deps/package.json && grep 1 a.py"
         ({"a.py": b"x = 2\n"}, f"{CHECK} || ! echo broken", "broken"),
         ({"a.py": b"x = 2\n"}, "exit 1", ""),  # it has failed before
         ({"package.json": b"one, two", "a.py": b"two"}, "grep two deps/package.json || grep 1 a.py", ""),
-        ({"package.json": b"missing"}, CHECK, f"prepare failed: {PREPARE!r} has ended with status 1:"),
+        ({"package.json": b"missing"}, CHECK, "prepare failed: exit status 1"),
         ({"a.py": b"x = 2\n"}, "grep -q 1 a.py || ! printf 'not ok 1 - adds\\n# fail 1'", "adds failed"),
     ],
 )
@@ -41,7 +41,8 @@ def test_only_a_failure_of_the_edits_is_reported(
         (checkout.path / path).write_bytes(content)
     commands = SnapshotCommands(Preparations(tmp_path), CheckSetup(check=check, prepare=PREPARE))
     one = AgentCheck(commands, 10)
-    assert asyncio.run(one.failure(checkout.tree, collect(checkout).edits)).rpartition("\n")[2] == failure
+    outcome = asyncio.run(one.failure(checkout.tree, collect(checkout).edits))
+    assert (outcome.cause if outcome else "") == failure
 
 
 @pytest.mark.parametrize("fault", ["exit 1", "prepare"])
@@ -54,7 +55,7 @@ def test_a_flaky_run_or_an_outage_is_not_reported(tmp_path: Path, failing: set[i
         async def run(self, command, *arguments, **options):
             is_down = next(runs) in failing
             if is_down and fault == "prepare":
-                raise AgentError("the download was dropped")
+                return outcome_of_prepare(AgentError("the download was dropped"))
             return await super().run(fault if is_down else command, *arguments, **options)
 
     check = AgentCheck(Unsteady(Preparations(tmp_path), CheckSetup(check="true")), 10)
@@ -70,9 +71,8 @@ def test_without_a_gate_edits_that_only_break_a_new_install_are_reported(tmp_pat
     commands = SnapshotCommands(Preparations(tmp_path), setup, is_fresh=True)
     asyncio.run(commands.prepare(checkout.tree))
     (checkout.path / "bad").write_bytes(b"")
-    assert "prepare failed" in asyncio.run(
-        AgentCheck(commands, 10).failure(checkout.tree, collect(checkout).edits)
-    )
+    outcome = asyncio.run(AgentCheck(commands, 10).failure(checkout.tree, collect(checkout).edits))
+    assert "prepare failed" in outcome.cause
 
 
 def test_a_failed_service_is_no_evidence_that_the_check_passes_without_the_edits(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_a_failed_service_is_no_evidence_that_the_check_passes_without_the_edits
     class Unsteady(SnapshotCommands):
         async def run(self, command, tree, *arguments, **options):
             if not tree.edited:
-                return not_executed(ServiceFailed("db", "was not ready after 120 s"))
+                return CommandOutcome.unavailable(ServiceFailed("db", "was not ready after 120 s"))
             return await super().run(command, tree, *arguments, **options)
 
     check = AgentCheck(Unsteady(Preparations(tmp_path), CheckSetup(check="false")), 10)

@@ -12,11 +12,10 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
-from codeconvoy.workers.isolation.checkouts.passes import Reuse
-from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from tests.support.fakes.workspaces import NAME
-from tests.support.gate_world import GateWorld, report_of
+from tests.support.gate_world import GateWorld, report_of, runner_with
 
 REMEMBERED = CheckRun(CheckOutcome.PASSED, "ok", is_remembered=True, has_older_pass=True)
 
@@ -87,7 +86,7 @@ def test_the_gates_pass_does_not_stand_for_another_prepare(
     )
     runner, own = AsyncMock(), Checked(passed=own_passes, executed=True, exit_code=int(not own_passes))
     runner.execute.return_value = Proposed(snapshot=0, terms=task.terms, result=own, agent_id="", role="")
-    made = asyncio.run(GateTasks(world.gate, world.log, runner).execute(task))
+    made = asyncio.run(runner_with(world.gate, world.log, runner).execute(task))
     assert made.result.passed is passes
 
 

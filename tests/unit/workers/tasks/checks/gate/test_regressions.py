@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest
 from codeconvoy.workers.tasks.checks.gate.regressions import find_regressions
 
 

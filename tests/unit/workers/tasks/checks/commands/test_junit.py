@@ -10,9 +10,9 @@ from codeconvoy.orchestrator.actions.project.local_commands import local_command
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.junit import argument_for, parse_report
-from codeconvoy.workers.isolation.sandbox.junit_files import MAX_FILE_BYTES, JunitFiles
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.junit import argument_for, parse_report
+from codeconvoy.workers.tasks.checks.commands.junit_files import MAX_FILE_BYTES, JunitFiles
 from tests.support.git_repos import repository
 
 REPORTS = Path(__file__).parents[4] / "data" / "junit"
@@ -161,5 +161,5 @@ def test_names_are_arguments_and_the_report_overrules_the_exit_status(tmp_path, 
     tree = local_tree(settings, str(repo), "HEAD")
     line, names = f"cp made ../r.xml; {printing}", ["$(echo x); 'y", "*"]
     outcome = asyncio.run(commands.run(line, tree, 60, arguments=names))
-    assert outcome.output_tail == b"[$(echo x); 'y][*]\nexit status 0, but its report lists 'a' as failed\n"
+    assert outcome.output == "[$(echo x); 'y][*]\nexit status 0, but its report lists 'a' as failed"
     assert outcome.exit_code == 1

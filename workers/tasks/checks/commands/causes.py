@@ -4,7 +4,7 @@ The last line of an output seldom does. It is a duration, the path of a log, or 
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, first_names, without_colours
 
@@ -42,14 +42,14 @@ _SUMMARY = re.compile(
 """Lines with which tools end, whatever has failed."""
 
 
-def find_cause(output: str, failed_tests: Iterable[str] = ()) -> str:
-    """Return one line. `failed_tests` are those of a report; without any, they are searched in the output."""
-    if tests := list(failed_tests) or find_failed_tests(output):
+def find_cause(output: str) -> str:
+    """Return one line; empty if there is no output."""
+    if tests := find_failed_tests(output):
         return describe_failed(tests)
     lines = _unmarked_lines(output)
     errors = (found.string for found in _matches(_ERRORS, lines))
     others = (line for line in reversed(lines) if not _SUMMARY.match(line))
-    return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else "no output"))
+    return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else ""))
 
 
 def find_failed_tests(output: str) -> list[str]:
@@ -62,11 +62,6 @@ def describe_failed(tests: Sequence[str]) -> str:
     names = [shorten(test, MAX_CAUSE_CHARS // 2) for test in tests[:NAMED_TESTS]]
     shown = max(count for count in range(1, NAMED_TESTS + 1) if len("".join(names[:count])) <= 200)
     return f"{first_names([*names, *tests[NAMED_TESTS:]], shown)} failed"
-
-
-def with_cause(output: str, cause: str) -> str:
-    """Return an output that ends with its cause, so that every excerpt of its end has it."""
-    return output if output.rpartition("\n")[2].strip() == cause else f"{output}\n\n{cause}".lstrip()
 
 
 def plain_lines(output: str) -> list[str]:

@@ -10,7 +10,7 @@ from pathlib import Path
 from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.schemas.globs import is_literal, matches
 from codeconvoy.workers.isolation.sandbox.directory import Directory
-from codeconvoy.workers.isolation.sandbox.junit import JunitReport, combine, parse_report
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, combine, parse_report
 
 MAX_BYTES = 256 * 1024**2
 """The size of all reports of one run."""

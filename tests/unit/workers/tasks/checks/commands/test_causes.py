@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
-from codeconvoy.workers.isolation.sandbox.causes import find_cause
+from codeconvoy.workers.tasks.checks.commands.causes import find_cause
 
 END = "\n# duration_ms 210.5\nnpm error Log: /home/x.log\nmake: *** [Makefile:2: test] Error 1\n"
 

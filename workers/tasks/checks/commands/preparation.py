@@ -40,13 +40,44 @@ from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
 from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.tasks.checks.commands.causes import find_cause, shorten
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
+from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
 
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
 _FIRST_RUN = "this worker has no result of it for these tools"
 _FRESH_RUN = "a run from scratch reuses only downloads"
 _OTHER_EDITS = "its earlier result was made on other changes"
+
+
+class PrepareFailed(AgentError):
+    """A `prepare` has ended with an error."""
+
+    def __init__(self, command: str, exit_code: int, output: str) -> None:
+        self.command, self.exit_code, self.output = command, exit_code, output
+        super().__init__(self.describe(repr(command)))
+
+    def describe(self, subject: str) -> str:
+        """Return the failure in a sentence that begins with another name for the command."""
+        return f"{subject} has ended with status {self.exit_code}: {last_lines(self.output, _EXCERPT_CHARS)}"
+
+
+def outcome_of_prepare(error: AgentError) -> CommandOutcome:
+    """Return the outcome of a command whose `prepare` has failed.
+
+    Raises:
+        AgentError: the error itself, if the task is to be retried.
+    """
+    if error.retryable:
+        raise error
+    if isinstance(error, DownloadFailed):
+        cause = f"prepare failed: a download failed ({error.cause})"
+        return CommandOutcome.without(Prerequisite.DOWNLOAD, error.failure, cause, error.remedy)
+    cause = shorten(error.reason)
+    if isinstance(error, PrepareFailed):
+        cause = find_cause(last_lines(error.output, _EXCERPT_CHARS)) or f"exit status {error.exit_code}"
+    return CommandOutcome.without(Prerequisite.PREPARE, error.reason, f"prepare failed: {cause}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +141,8 @@ class Preparations:
 
         Raises:
             DownloadFailed: the command has failed because of the network, and retries have not helped.
-            AgentError: the command has failed, with the end of its output.
+            PrepareFailed: the command has failed.
+            AgentError: its result can't be stored.
             Unavailable: there is no sandbox here.
         """
         log = log or CommandLog()
@@ -170,25 +202,19 @@ class Preparations:
                     f"a download failed ({error.cause}); {attempts} in {seconds:.0f} s"
                 )
             await asyncio.sleep(seconds)
-        try:
-            return await self._make(replace(run, log=CommandLog(run.log.write)), older)
-        except DownloadFailed as error:
-            if error.cause != NO_VERSIONS:
-                raise
-            # An edit may have named the package, so the failure is not put down to the network.
-            doubt = "Retries did not help: either there is no such package, or the package index is down"
-            raise AgentError(f"{error.failure}\n{doubt}") from error
+        return await self._make(replace(run, log=CommandLog(run.log.write)), older, is_last=True)
 
-    async def _make(self, run: _Run, older: Prepared | None) -> Prepared:
+    async def _make(self, run: _Run, older: Prepared | None, is_last: bool = False) -> Prepared:
         """Run the command on a fresh checkout, with the downloads of an earlier run."""
         tree = run.tree
         limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
-        async with await open_sandbox(limits, self.policy.for_project(tree.clone)) as sandbox:
+        async with sandbox_for(tree, self.policy, limits, run.log) as project:
+            sandbox = project.sandbox
             await sandbox.in_thread(partial(tree.write, is_aged=False), sandbox.checkout)
             if older is not None:
                 await older.install_downloads(sandbox)
             finder = await sandbox.in_thread(WriteFinder, sandbox.checkout, tree)
-            await self._execute(run, sandbox)
+            await self._execute(run, project, is_last)
             await sandbox.in_thread(sandbox.remove_shared_files)
             try:
                 return await sandbox.in_thread(self._store, run, sandbox.root, finder, older)
@@ -197,27 +223,26 @@ class Preparations:
                     f"the result of {run.command!r} can't be stored: {error.strerror}"
                 ) from error
 
-    async def _execute(self, run: _Run, sandbox: Sandbox) -> None:
-        ways = Forwarding(sandbox)
+    async def _execute(self, run: _Run, project: ProjectSandbox, is_last: bool) -> None:
+        forwarding = Forwarding(project.sandbox)
         try:
-            session = await sandbox.start(
-                ["/bin/sh", "-c", run.command],
-                await ways.to_internet(self.policy.refused),
-                read_only=run.tree.shared,
-                stderr=asyncio.subprocess.STDOUT,
-                directory=run.directory,
-            )
-            status, tail = await run.log.record(run.command, session, FOR_PREPARE.output_bytes)
+            variables = await forwarding.to_internet(self.policy.refused)
+            outcome = await project.run(run.command, variables, directory=run.directory)
         finally:
-            await ways.close()
-        if status != 0:
-            notes = [f"codeconvoy: {one}" for one in (*self.policy.toolchains.problems, *ways.failures)]
-            for note in notes:
-                run.log.note(note)
-            output = "\n".join((tail.decode(errors="replace").strip(), *notes))
-            reason = f"{run.command!r} has ended with status {status}: {last_lines(output, _EXCERPT_CHARS)}"
-            cause = "" if session.timed_out else transient_failure(output)
-            raise DownloadFailed(reason, cause) if cause else AgentError(reason)
+            await forwarding.close()
+        if outcome.has_passed:
+            return
+        notes = [f"codeconvoy: {note}" for note in (*self.policy.toolchains.problems, *forwarding.failures)]
+        for note in notes:
+            run.log.note(note)
+        output = "\n".join((outcome.output, *notes))
+        transient = "" if outcome.timed_out else transient_failure(output)
+        if is_last and transient == NO_VERSIONS:
+            # An edit may have named the package, so the failure is not put down to the network.
+            doubt = "Retries did not help: either there is no such package, or the package index is down"
+            output, transient = f"{output}\n{doubt}", ""
+        failure = PrepareFailed(run.command, outcome.exit_code, output)
+        raise DownloadFailed(failure.reason, transient) if transient else failure
 
     def _store(self, run: _Run, root: Path, finder: WriteFinder, older: Prepared | None) -> Prepared:
         changed, written = finder.finish()

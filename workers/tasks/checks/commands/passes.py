@@ -11,7 +11,7 @@ import os
 import re
 import secrets
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import cached_property
 from pathlib import Path
@@ -23,7 +23,7 @@ import pygit2
 from codeconvoy.schemas import decoding
 from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest, history_of
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.sandbox.junit import JunitReport
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
 VALID_SECONDS = 3600
 """A check may also depend on the clock, or on a file of the machine that no fingerprint covers."""
@@ -41,17 +41,13 @@ class Reuse(Enum):
     SAME_TREE = auto()
 
 
-class Pass(msgspec.Struct, frozen=True, kw_only=True):
+class StoredPass(msgspec.Struct, frozen=True, kw_only=True):
     """A run of one command that has passed."""
 
-    seconds: float
-    output: bytes
-    tests_passed: int
-    junit: JunitReport | None
+    outcome: CommandOutcome
     prepared: str
     """The name of the result of `prepare` that the run has used."""
-    fresh_for: str
-    """The job for which it has run without caches; empty if it has used one."""
+    job_id: str
 
 
 class StoredFailure(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,34 +65,51 @@ class CommandPasses:
     key: str
     """A hash of the command, its settings and the worker's tools."""
     tree: SnapshotTree
+    job_id: str = ""
 
-    def on_same_tree(self) -> Pass | None:
-        """Return the pass on exactly these files, with the same history."""
-        return _read(self._path, Pass)
-
-    def latest(self) -> Pass | None:
-        """Return the command's latest pass on any tree."""
-        return next(
-            filter(None, (_read(path, Pass) for path in _times(self.directory, f"{self.key}.*"))), None
+    def recall(self, prepared: str | None) -> CommandOutcome | None:
+        """Return the pass that may replace a run with this result of `prepare`; None: a run from scratch."""
+        stored = _read(self._path, StoredPass)
+        if stored is None or self._earlier_failure() is not None:
+            return None
+        # An earlier job's pass says nothing about today's date or package index.
+        is_fresh = stored.outcome.is_fresh and bool(self.job_id) and stored.job_id == self.job_id
+        if not (is_fresh if prepared is None else stored.prepared == prepared):
+            return None
+        return replace(
+            stored.outcome, is_remembered=True, has_older_pass=True, is_fresh=is_fresh, has_prepared=False
         )
 
-    def failure_in(self, job_id: str) -> StoredFailure | None:
-        """Return the job's latest failure on this tree."""
-        return _read(self._failure_path(job_id), StoredFailure) if job_id else None
+    def latest_seconds(self) -> float:
+        """Return the duration of the command's latest pass on any tree; 0 if there is none."""
+        passes = (_read(path, StoredPass) for path in _times(self.directory, f"{self.key}.*"))
+        return next((stored.outcome.seconds for stored in passes if stored), 0.0)
 
-    def add(self, passed: Pass) -> None:
-        """Store a pass on this tree."""
-        self._write(self._path, passed)
+    def record(self, outcome: CommandOutcome, prepared: str) -> CommandOutcome:
+        """Store a run, and return its outcome with the `earlier_failure` that shows it to be flaky."""
+        if not outcome.has_passed:
+            self._record_failure(outcome)
+            return outcome
+        if outcome.is_sandboxed:  # otherwise any file of the machine may have had a part in the result
+            self._write(self._path, StoredPass(outcome=outcome, prepared=prepared, job_id=self.job_id))
+        failure = self._earlier_failure()
+        # If only the failure has used caches, these may have been outdated.
+        if failure is not None and (failure.is_fresh or not outcome.is_fresh):
+            return replace(outcome, earlier_failure=failure.cause)
+        return outcome
 
-    def add_failure(self, job_id: str, failure: StoredFailure | None) -> None:
-        """Note a run that has not passed. If a pass would have replaced it, all passes are forgotten."""
-        if self.on_same_tree():
+    def _record_failure(self, outcome: CommandOutcome) -> None:
+        """If a pass would have replaced the failed run, all passes are forgotten."""
+        if _read(self._path, StoredPass):
             for path in self.directory.glob(f"{self.key}.*"):
                 path.unlink(missing_ok=True)
-        if job_id and failure is not None:
-            self._write(self._failure_path(job_id), failure)
+        if self.job_id and not outcome.timed_out:  # the next run may simply have more time
+            self._write(self._failure_path, StoredFailure(cause=outcome.cause, is_fresh=outcome.is_fresh))
 
-    def _write(self, path: Path, run: Pass | StoredFailure) -> None:
+    def _earlier_failure(self) -> StoredFailure | None:
+        return _read(self._failure_path, StoredFailure) if self.job_id else None
+
+    def _write(self, path: Path, run: StoredPass | StoredFailure) -> None:
         new = self.directory / f"new.{secrets.token_hex(8)}"
         try:
             self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)  # output may hold secrets
@@ -107,8 +120,9 @@ class CommandPasses:
         except OSError as error:  # the command only runs again
             logger.warning("a run of the check was not stored: %s", error)
 
-    def _failure_path(self, job_id: str) -> Path:
-        return self.directory / f"{digest(self.key, job_id)}{self._path.suffix}"
+    @property
+    def _failure_path(self) -> Path:
+        return self.directory / f"{digest(self.key, self.job_id)}{self._path.suffix}"
 
     @cached_property
     def _path(self) -> Path:

@@ -1,0 +1,1 @@
+"""Servers that run beside the commands and agents of a sandbox."""

@@ -1,0 +1,104 @@
+"""The result of a command, and of a check that consists of several."""
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Self
+
+from codeconvoy.schemas.errors import ServiceFailed, Unavailable
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport
+
+OUTPUT_CHARS = 8_000
+"""The length of the end of a command's output that is kept."""
+
+
+class Prerequisite(StrEnum):
+    """Something without which a command has no result."""
+
+    SANDBOX = "sandbox"
+    DOWNLOAD = "download"
+    """The network, for `prepare`."""
+    PREPARE = "prepare"
+    SERVICE = "service"
+
+
+@dataclass(frozen=True)
+class CommandOutcome:
+    """How a command has ended."""
+
+    status: CheckOutcome
+    output: str = ""
+    """The end of stdout and stderr, without blank lines around it."""
+    junit: JunitReport | None = None
+    """The contents of the command's JUnit reports; None if none were expected, or it has timed out."""
+    cause: str = ""
+    """One line that explains a failure."""
+    exit_code: int = 0
+    """128 + N if signal N ended it; -1: not executed; 1 instead of 0 if it `is_overruled`."""
+    failed_prerequisite: Prerequisite | None = None
+    """If this is set, `output` and `cause` describe its failure, and the command has not started."""
+    remedy: str = ""
+    """How to repair that prerequisite, if that is known."""
+    excerpt: str = ""
+    """The start and the end of a failed command's output, in which its cause is searched."""
+    tests_passed: int = 0
+    """The number that unittest and pytest have reported; also 0 if neither ran."""
+    is_overruled: bool = False
+    """The command has exited with 0, and fails only because of its reports."""
+    is_sandboxed: bool = False
+    unset_limits: tuple[str, ...] = ()
+    """The limits that could not be enforced: `files`, `memory`, `processes`."""
+    seconds: float = 0.0
+    """The time of the slowest command, including those that were not run again."""
+    is_remembered: bool = False
+    """No command was run: each has passed before."""
+    has_older_pass: bool = False
+    """At least one command was not run again."""
+    is_fresh: bool = False
+    """The run has reused nothing but downloads."""
+    has_prepared: bool = False
+    """`prepare` has run for it."""
+    earlier_failure: str = ""
+    """The cause with which a command that has passed has failed on the same files before, so it is flaky."""
+    is_incomplete: bool = False
+    """A command of a check has failed and stopped the others, which might have failed too."""
+
+    @classmethod
+    def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:
+        """Return the outcome of a command whose prerequisite has failed."""
+        return cls(
+            CheckOutcome.NOT_STARTED,
+            end_of(output),
+            cause=cause,
+            exit_code=-1,
+            failed_prerequisite=prerequisite,
+            remedy=remedy,
+            has_prepared=prerequisite in (Prerequisite.DOWNLOAD, Prerequisite.PREPARE),
+        )
+
+    @classmethod
+    def unavailable(cls, error: Unavailable) -> Self:
+        """Return the outcome of a command for which there is no sandbox, or whose service has failed."""
+        if isinstance(error, ServiceFailed):
+            return cls.without(Prerequisite.SERVICE, error.reason, error.cause, error.remedy)
+        output = f"{error.reason}. {error.remedy}"
+        return cls.without(Prerequisite.SANDBOX, output, error.reason, "See `convoy doctor`")
+
+    @property
+    def has_passed(self) -> bool:
+        return self.status is CheckOutcome.PASSED
+
+    @property
+    def timed_out(self) -> bool:
+        return self.status is CheckOutcome.TIMED_OUT
+
+    @property
+    def has_verdict(self) -> bool:
+        """Whether the outcome depends on the files, and not on a failure of the machine or the network."""
+        return self.failed_prerequisite in (None, Prerequisite.PREPARE)
+
+
+def end_of(output: str) -> str:
+    """Return the part of an output that an outcome keeps."""
+    return last_lines(output.strip(), OUTPUT_CHARS)

@@ -1,0 +1,140 @@
+"""Runs a command that may run tests. Their reports can overrule an exit status of 0."""
+
+import fcntl
+import os
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.isolation.sandbox import reporter
+from codeconvoy.workers.isolation.sandbox.directory import give
+from codeconvoy.workers.isolation.sandbox.launcher.plan import LIBRARY
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, Stdio
+from codeconvoy.workers.tasks.checks.commands.causes import describe_failed, shorten
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport
+from codeconvoy.workers.tasks.checks.commands.junit_files import JunitFiles
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end_of
+from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox
+
+MAX_REPORT_BYTES = 1024**2
+"""Limit on the total size of the test reports: about 50,000 runs."""
+_REPORT = "report"
+_ENDED = re.compile(r"ended ([0-9]{1,9}) ([0-9]{1,9})")
+
+
+async def run_tests(
+    project: ProjectSandbox,
+    command: Sequence[str] | str,
+    *,
+    directory: str = "",
+    stdio: Stdio | None = None,
+    junit: str = "",
+    needs_junit: bool = True,
+    needs_tests: bool = False,
+) -> CommandOutcome:
+    """Run a command as `ProjectSandbox.run` does, and add what its tests have reported.
+
+    Args:
+        junit: a glob of the JUnit reports that the command writes, from the top of the checkout.
+        needs_junit: the command fails if it writes none of them.
+        needs_tests: the command fails unless unittest or pytest report a test that has passed.
+    """
+    sandbox = project.sandbox
+    files = await sandbox.in_thread(JunitFiles, sandbox.checkout, junit) if junit else None
+    with _Report(sandbox) as pipe:
+        outcome = await project.run(command, pipe.environment, directory=directory, stdio=stdio)
+        counts = pipe.read()
+    outcome = replace(outcome, tests_passed=counts.passed)
+    if outcome.timed_out:
+        return outcome
+    report = await sandbox.in_thread(files.read) if files else None
+    if report is not None and (needs_junit or not report.is_absent):
+        outcome = replace(outcome, junit=report.accepting_retries() if outcome.has_passed else report)
+    if outcome.has_passed and (reason := _contradiction(counts, outcome.junit, needs_tests)):
+        await project.services.verify()
+        outcome = overrule(outcome, reason)
+    if outcome.junit is not None and outcome.junit.failed:
+        return replace(outcome, cause=describe_failed(sorted(map(str, outcome.junit.failed))))
+    return outcome
+
+
+def overrule(outcome: CommandOutcome, reason: str) -> CommandOutcome:
+    """Turn a pass into a failure."""
+    cause = f"exit status 0, but {reason}"
+    output = end_of(f"{outcome.output}\n{cause}")
+    return replace(
+        outcome,
+        status=CheckOutcome.FAILED,
+        output=output,
+        cause=shorten(cause),
+        exit_code=1,
+        is_overruled=True,
+    )
+
+
+class TestReport(NamedTuple):
+    """Counts of all runs of tests of one command."""
+
+    passed: int = 0
+    failed: int = 0
+    unfinished: bool = False
+    """True if a run began that did not end."""
+
+
+def read_report(text: str) -> TestReport:
+    """Add up the lines `began` and `ended PASSED FAILED`. Others don't count."""
+    lines = text.split("\n")
+    ended = [found for line in lines if (found := _ENDED.fullmatch(line))]
+    passed, failed = (sum(int(found[group]) for found in ended) for group in (1, 2))
+    return TestReport(passed, failed, unfinished=lines.count("began") > len(ended))
+
+
+class _Report:
+    """The pipe that tests are reported to, and the reporter that each Python of the command runs."""
+
+    def __init__(self, sandbox: Sandbox) -> None:
+        library = sandbox.root / LIBRARY
+        sandbox.add_to_library("sitecustomize.py", Path(reporter.__file__).read_bytes())
+        os.mkfifo(library / _REPORT, 0o600)
+        self._pipe = os.open(library / _REPORT, os.O_RDWR | os.O_NONBLOCK)
+        fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, MAX_REPORT_BYTES)
+        # Write-only from now on: what was reported can't be read back, changed or removed.
+        os.chmod(library / _REPORT, 0o200)
+        give(library / _REPORT, sandbox.home.stat())
+        modules = filter(None, (sandbox.library, sandbox.toolchains.variables.get("PYTHONPATH")))
+        self.environment = {
+            "PYTHONHASHSEED": "0",
+            "PYTHONPATH": ":".join(modules),
+            reporter.PIPE: f"{sandbox.library}/{_REPORT}",
+        }
+
+    def read(self) -> TestReport:
+        """Return the counts that were reported so far."""
+        try:
+            return read_report(os.read(self._pipe, MAX_REPORT_BYTES).decode(errors="replace"))
+        except BlockingIOError:  # nothing was written
+            return TestReport()
+
+    def __enter__(self) -> "_Report":
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        os.close(self._pipe)
+
+
+def _contradiction(counts: TestReport, junit: JunitReport | None, needs_tests: bool) -> str:
+    """Return why the reports contradict an exit status of 0; empty if they don't."""
+    if counts.unfinished:
+        return "tests began and did not end"
+    if counts.failed:
+        return f"{counts.failed} tests failed"
+    if junit is not None and junit.problem:
+        return junit.problem
+    if junit is not None and junit.failed:
+        return f"its report lists {min(map(str, junit.failed))!r} as failed"
+    if needs_tests and not counts.passed:
+        return "unittest or pytest reported no test that passed (see docs/design/security.md)"
+    return ""

@@ -81,11 +81,16 @@ def test_an_unsandboxed_worker_runs_commands_where_keyctl_is_refused() -> None:
     """A sandbox stands for the container: like Docker's default filter, it refuses keyctl and namespaces."""
     worker = """
 import asyncio
+import sys
+sys.path.append(sys.argv[1])
 from codeconvoy.workers.isolation.sandbox import limits, policy
+from tests.support.sandboxed import run_sandboxed
 lenient = policy.SandboxPolicy(unsandboxed=True)
 outcome = asyncio.run(run_sandboxed("echo ran", str, limits.Limits(), policy=lenient))
-print(outcome.sandbox, outcome.output)
+print(outcome.is_sandboxed, outcome.output)
 """
     source = [str(Path(__file__).parents[2])]
-    outcome = asyncio.run(run_sandboxed([sys.executable, "-c", worker], str, Limits(), read_only=source))
-    assert outcome.output.split() == ["unsandboxed", "ran"]
+    outcome = asyncio.run(
+        run_sandboxed([sys.executable, "-c", worker, *source], str, Limits(), read_only=source)
+    )
+    assert outcome.output.split() == ["False", "ran"]

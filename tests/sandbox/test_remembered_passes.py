@@ -140,7 +140,7 @@ def test_only_the_jobs_own_run_without_caches_replaces_a_fresh_one(project: Proj
 
 
 def test_a_fresh_check_installs_once_for_all_of_its_commands(project: Project) -> None:
-    setup = CheckSetup(check=dict({"one": "true", "two": "true"}), prepare="true")
+    setup = CheckSetup(check={"one": "true", "two": "true"}, prepare="true")
     commands = SnapshotCommands(project.preparations, setup, is_fresh=True)
     assert asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE)).is_fresh
     assert commands.log.content().count(b"[prepare runs") == 1
@@ -181,7 +181,7 @@ def test_the_first_failure_stops_a_command_that_runs_beside_it(project: Project)
 @pytest.mark.parametrize("broken", ["no-such-linter .", "if lint"])
 def test_the_preflight_finds_a_command_that_cannot_start_among_others(project: Project, broken: str) -> None:
     test = "import unittest\nclass T(unittest.TestCase):\n    def test(self): pass\n"
-    line = dict({"lint": broken, "unit": "python3 -m unittest test_a", "red": "seq 9999; false"})
+    line = {"lint": broken, "unit": "python3 -m unittest test_a", "red": "seq 9999; false"}
     commands = SnapshotCommands(project.preparations, CheckSetup(check=line))
     found = asyncio.run(run_preflight(commands, project.tree().with_file("test_a.py", test.encode())))
     assert not found.executed and found.reason.startswith("the check can't start")
@@ -191,7 +191,7 @@ def test_the_quickest_command_starts_first(project: Project, monkeypatch: pytest
     monkeypatch.setattr(whole_check, "MIN_AT_ONCE", 1)
     monkeypatch.setattr(os, "cpu_count", lambda: 1)
     check(project, {"slow": "true"})
-    commands = SnapshotCommands(project.preparations, CheckSetup(check=dict({"slow": "true", "new": ":"})))
+    commands = SnapshotCommands(project.preparations, CheckSetup(check={"slow": "true", "new": ":"}))
     asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE))
     assert commands.log.content().startswith(b"=== new on the base commit")
 

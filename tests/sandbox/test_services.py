@@ -106,9 +106,9 @@ def test_services_start_in_their_order_and_may_leave_a_daemon():
 @pytest.mark.parametrize(("end", "status"), [("exit 4", 4), ("true", 0)])
 def test_a_service_that_ends_early_is_reported_with_its_log_and_nothing_runs(end, status):
     log, service = CommandLog(), ServiceSpec(start=f"echo no licence; {end}", ready="false")
-    outcome = asyncio.run(beside("echo ran", {"db": service}, log=log))
-    assert (outcome.sandbox, outcome.exit_code) == ("none", -1)
-    assert outcome.failed_service.reason == (
+    with pytest.raises(ServiceFailed) as raised:
+        asyncio.run(beside("echo ran", {"db": service}, log=log))
+    assert raised.value.reason == (
         f"service 'db' has ended with exit status {status} before it was ready. Its log:\nno licence"
     )
     assert b"no licence" in log.content()
@@ -129,9 +129,8 @@ def test_a_command_that_fails_after_its_service_has_ended_counts_as_not_executed
     server = python("import socket; socket.create_server(('', 7000)).accept(); exit('out of disk')")
     service = ServiceSpec(start=f"exec flock /tmp/lock {server}", ready="grep -q :1B58 /proc/net/tcp")
     client = python("import socket; socket.create_connection(('localhost', 7000))")
-    outcome = asyncio.run(beside(f"{client}; flock /tmp/lock false", {"db": service}))
-    assert outcome.sandbox == "none"
-    assert "while it was in use. Its log:\nout of disk" in outcome.failed_service.reason
+    with pytest.raises(ServiceFailed, match="while it was in use. Its log:\nout of disk"):
+        asyncio.run(beside(f"{client}; flock /tmp/lock false", {"db": service}))
 
 
 def test_a_service_outlasts_the_programs_of_an_agent_and_is_restarted(monkeypatch):
@@ -195,5 +194,5 @@ def test_without_a_sandbox_no_service_starts(monkeypatch):
         raise Unavailable("Sandbox", "there is none", "")
 
     monkeypatch.setattr(sandbox_module, "bubblewrap", unavailable)
-    outcome = asyncio.run(beside("true", {"db": UNTIL_STOPPED}, policy=SandboxPolicy(unsandboxed=True)))
-    assert "no loopback of its own" in outcome.failed_service.reason
+    with pytest.raises(ServiceFailed, match="no loopback of its own"):
+        asyncio.run(beside("true", {"db": UNTIL_STOPPED}, policy=SandboxPolicy(unsandboxed=True)))

@@ -23,7 +23,7 @@ class CheckSetup:
     prepare_inputs: tuple[str, ...] = ()
     directory: str = ""
     check_report: str = ""
-    recheck: ProjectCheck = ""
+    recheck: str = ""
     services: Services = field(default_factory=dict)
     fresh_check: bool = False
 

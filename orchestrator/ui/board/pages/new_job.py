@@ -49,6 +49,7 @@ async def show(visit: Visit) -> PageView:
             "file": file,
             "start": start,
             "defaults": defaults,
+            "check": shell_line(defaults.check),
             "uncommitted": warnings[:1],
             "agents": [name for name in agents if name not in unable],
             "reviewers": [name for name in (*agents, *reviewers) if name not in unable],

@@ -105,8 +105,10 @@ class SandboxChecker(Checker):
             )
         # An outage makes no head red: that would let proposals land unchecked. After one on a prefix, the
         # gate tries the head again, and blames the change only if the service or download works without it.
-        if outcome.failed_prerequisite is Prerequisite.SANDBOX or not (outcome.has_verdict or request.prefix):
-            raise Unavailable("Sandbox", f"the gate can't run the check: {outcome.output}", outcome.remedy)
+        missing = outcome.failed_prerequisite
+        if missing is Prerequisite.SANDBOX or not (outcome.has_verdict or request.prefix):
+            reason = f"the {missing} for its check has failed: {outcome.output}"
+            raise Unavailable("gate", reason, outcome.remedy)
         junit = outcome.junit if outcome.junit and outcome.junit.tests else None
         failed = junit.failed if junit else ()
         files = _paths_from_every_folder(tree) if failed else set()

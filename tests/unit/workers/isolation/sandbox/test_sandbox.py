@@ -14,11 +14,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import NoSandbox, Unavailable
 from codeconvoy.workers.isolation.sandbox import cgroups, namespaces, sandbox
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.tasks.checks.commands.outcome import OUTPUT_CHARS, CommandOutcome
 from tests.support.directories import copy_of
 from tests.support.sandboxed import run_sandboxed
 from tests.support.waits import WAIT_SECONDS
@@ -77,7 +77,7 @@ def gone(marker: str) -> bool:
 
 def test_the_interpreter_works_and_imports_from_the_checkout(checkout: Path, either: str) -> None:
     outcome = run(python("import ssl, sqlite3, pkg.mod; print(pkg.mod.VALUE)"), checkout)
-    assert (outcome.exit_code, outcome.output, outcome.sandbox) == (0, "41", either)
+    assert (outcome.exit_code, outcome.output, outcome.is_sandboxed) == (0, "41", either == "bubblewrap")
     assert not outcome.timed_out
 
 
@@ -210,9 +210,9 @@ def test_file_size_and_cpu_time_are_bounded(checkout: Path, either: str) -> None
 
 
 def test_of_endless_output_the_end_is_kept(checkout: Path, either: str) -> None:
-    outcome = run("yes; true", checkout, Limits(wall_seconds=0.3, output_bytes=1000))
+    outcome = run("yes; true", checkout, Limits(wall_seconds=0.3))
     assert outcome.timed_out
-    assert 999 <= len(outcome.output) <= 1000
+    assert OUTPUT_CHARS - 1 <= len(outcome.output) <= OUTPUT_CHARS
     assert outcome.output.endswith("\nstopped after 0.3 s, its time limit")
     assert run("yes | head -100000; echo the end", checkout).output.endswith("y\nthe end")
 
@@ -262,12 +262,13 @@ import asyncio
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.isolation.sandbox import limits, policy, sandbox
 def missing(): raise Unavailable("Sandbox", "", "")
+from tests.support.sandboxed import run_sandboxed
 {missing}
 command = "trap '' TERM; (setsid sleep {marker} &); sleep {marker}"
 lenient = policy.SandboxPolicy(unsandboxed=True)
 asyncio.run(run_sandboxed(command, lambda checkout: None, limits.Limits(), policy=lenient))
 """
-    with subprocess.Popen(python(code)) as worker:
+    with subprocess.Popen(python(code), cwd=Path(__file__).parents[5]) as worker:
         while not running(marker):
             assert worker.poll() is None
         worker.kill()
@@ -278,12 +279,11 @@ def test_without_bubblewrap_nothing_runs_unless_allowed(
     checkout: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(sandbox, "bubblewrap", no_bubblewrap)
-    outcome = asyncio.run(run_sandboxed(f"touch {tmp_path}/ran", copy_of(checkout), Limits()))
-    assert (outcome.exit_code, outcome.sandbox) == (-1, "none")
-    assert "CONVOY_UNSANDBOXED" in outcome.output
+    with pytest.raises(NoSandbox, match="CONVOY_UNSANDBOXED"):
+        asyncio.run(run_sandboxed(f"touch {tmp_path}/ran", copy_of(checkout), Limits()))
     assert not (tmp_path / "ran").exists()
     allowed = run(f"touch {tmp_path}/ran", checkout)
-    assert (allowed.sandbox, allowed.unset_limits) == ("unsandboxed", ("files",))
+    assert (allowed.is_sandboxed, allowed.unset_limits) == (False, ("files",))
     assert (tmp_path / "ran").exists()
 
 
@@ -325,13 +325,12 @@ def test_a_limit_that_nothing_holds_is_named_and_refused(
 ) -> None:
     monkeypatch.setattr(cgroups, "create", lambda memory_bytes, processes: ())
     monkeypatch.setattr(sandbox, "_START_LAUNCHER", BLIND + sandbox._START_LAUNCHER)
-    outcome = asyncio.run(run_sandboxed("echo ran", copy_of(checkout), Limits()))
-    assert (outcome.exit_code, outcome.sandbox, outcome.unset_limits) == (-1, "none", ("memory",))
-    assert "ran" not in outcome.output
+    with pytest.raises(NoSandbox, match="no limit can be set here on: memory"):
+        asyncio.run(run_sandboxed("echo ran", copy_of(checkout), Limits()))
     allowed = run("echo ran", checkout)
-    assert (allowed.output, allowed.sandbox, allowed.unset_limits) == (
-        b"ran\n",
-        "bubblewrap",
+    assert (allowed.output, allowed.is_sandboxed, allowed.unset_limits) == (
+        "ran",
+        True,
         ("memory",),
     )
 

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from codeconvoy.schemas.errors import ServiceFailed
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
@@ -95,6 +95,6 @@ def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_lan
     files = FileReader(world.log, world.cache)
     checks = RecordedChecks(SandboxChecker(Snapshots(files), Preparations(world.cache)), world.access.writer)
     queue = world.log.workspace.gate.queue
-    with pytest.raises(ServiceFailed, match="out of disk"):
+    with pytest.raises(Unavailable, match="out of disk"):
         asyncio.run(Gate(files, world.log, checks).serve(world.log.workspace.name, queue[0].proposal))
     assert (world.log.workspace.gate.queue, world.log.workspace.changes) == (queue, 0)

@@ -129,7 +129,7 @@ def test_a_command_that_fails_after_its_service_has_ended_counts_as_not_executed
     server = python("import socket; socket.create_server(('', 7000)).accept(); exit('out of disk')")
     service = ServiceSpec(start=f"exec flock /tmp/lock {server}", ready="grep -q :1B58 /proc/net/tcp")
     client = python("import socket; socket.create_connection(('localhost', 7000))")
-    with pytest.raises(ServiceFailed, match="while it was in use. Its log:\nout of disk"):
+    with pytest.raises(ServiceFailed, match=r"while it was in use\. Its log:\nout of disk"):
         asyncio.run(beside(f"{client}; flock /tmp/lock false", {"db": service}))
 
 

@@ -24,7 +24,7 @@ class Limits:
     descriptors: int = 1024
     """Open descriptors of each process. Pipes and sockets hold memory."""
     output_bytes: int = 16 * 1024
-    """Kept of the end of what a program reports."""
+    """The length of the end of a program's stderr that is kept."""
     tick_seconds: float = 0.02
     """The shortest interval between checks of the limits that the kernel does not enforce here."""
 

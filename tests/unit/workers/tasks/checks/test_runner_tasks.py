@@ -29,6 +29,7 @@ class T(unittest.TestCase):
         self.assertEqual(one(), 1)
 """
 COMMAND = "{python} -m unittest {path}"
+FAILED = "test_one (test_a.T.test_one) failed"
 
 
 def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work, directory: str = "") -> Proposed:
@@ -56,8 +57,8 @@ def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work, directory: s
     ("content", "test", "outcome", "cause"),
     [
         (b"def one():\n    return 2 - 1\n", TEST, "passed", ""),
-        (b"def one():\n    return 2\n", TEST, "regressed", "AssertionError: 2 != 1"),
-        (b"def one():\n    return 3\n", TEST.replace(b", 1)", b", 2)"), "failed", "AssertionError: 3 != 2"),
+        (b"def one():\n    return 2\n", TEST, "regressed", FAILED),
+        (b"def one():\n    return 3\n", TEST.replace(b", 1)", b", 2)"), "failed", FAILED),
     ],
 )
 def test_tests_are_run_on_the_snapshot_and_judged_by_the_difference(

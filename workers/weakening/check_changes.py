@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
-from codeconvoy.schemas.named_checks import split_check
+from codeconvoy.schemas.named_checks import ProjectCheck, check_commands
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.ecosystem import Purpose, SettingsFile
 from codeconvoy.workers.weakening.by_diff import EditedFile
@@ -39,9 +39,11 @@ _CONFIGURATION = re.compile(
 _ENTERED_FOLDER = re.compile(rf"\b(?:cd|pushd) +{_WORD}")
 
 
-def changed_check(check: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[CheckFinding]:
+def changed_check(
+    check: ProjectCheck, directory: str, files: Sequence[EditedFile], read: Read
+) -> list[CheckFinding]:
     """Return the edited files that are part of a check. `read` returns the files that are not edited."""
-    command = "\n".join(split_check(check).values())
+    command = "\n".join(check_commands(check).values())
     purposes = {Purpose.TESTS, Purpose.TASKS} if _is_indirect(command) else {Purpose.TESTS}
     rows = [row for row in _named_by(command) if row.purpose is not Purpose.SEARCH]
     rows += [row for row in _SETTINGS_FILES if check and row.purpose in purposes]

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.findings import CheckFinding
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff, compare_tests, digest_of
 from codeconvoy.workers.weakening.check_changes import Read, changed_check
 
@@ -28,7 +29,7 @@ class Judgement:
         return [*self.tests.findings, *self.check]
 
 
-def judge_files(files: Sequence[EditedFile], check: str, directory: str, read: Read) -> Judgement:
+def judge_files(files: Sequence[EditedFile], check: ProjectCheck, directory: str, read: Read) -> Judgement:
     """Compare the tests and the check before and after some edits.
 
     Args:

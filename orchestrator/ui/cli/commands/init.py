@@ -39,11 +39,11 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.ecosystems.catalog import default_inputs, detect_kinds
 from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Reporting
-from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
 

@@ -13,7 +13,7 @@ from codeconvoy.workers.ecosystems.failures import (
     Fault,
     find_symptom,
 )
-from codeconvoy.workers.isolation.sandbox.causes import find_cause, shorten
+from codeconvoy.workers.tasks.checks.commands.causes import find_cause, shorten
 
 _BY_STATUS = {126: EXECUTABLE_REMEDY, 127: PROGRAM_REMEDY}
 _MIRROR = "Check the network and the user-level mirror settings; CONVOY_SANDBOX_MIRRORS adds private hosts"

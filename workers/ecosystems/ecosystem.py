@@ -148,6 +148,10 @@ class Ecosystem:
     """Globs of the files in an installation that a sandbox must see empty."""
 
     # Checks and finders
+    failed_tests: tuple[str, ...] = ()
+    """Patterns for a line of output that reports a failed test. The group is its name."""
+    last_lines: tuple[str, ...] = ()
+    """Patterns for the lines with which the tools end, whatever has failed."""
     settings_files: tuple[SettingsFile, ...] = ()
     suppressions: tuple[str, ...] = ()
     """Patterns for the comments that switch a linter off. The groups are the directive and its rules."""

@@ -62,6 +62,10 @@ GO = Ecosystem(
     prefix_variables=("GOROOT",),
     home_programs=("go/bin",),
     installations={"pkg/tool": ("VERSION", "go.env", "api", "misc", "pkg", "src")},
+    failed_tests=(
+        r"(?:--- FAIL: |=== FAIL: \S+ )(\S+) \(",  # Go, gotestsum
+    ),
+    last_lines=(r"exit status \d+$|FAIL$",),
     settings_files=(
         SettingsFile(
             Purpose.TESTS, "go test|gotestsum", r"[^/]*_test\.go", pattern=r"^func TestMain\(.*(?:\n+\t.*)*"

@@ -135,6 +135,11 @@ JVM = Ecosystem(
         "bin/m2.conf": ("boot", "conf/logging", "conf/toolchains.xml"),
     },
     secrets=("conf/settings.xml",),
+    failed_tests=(
+        r"\[ERROR\] (\S+) +(?:-- )?Time elapsed: .*<<< (?:FAILURE|ERROR)!",  # Surefire
+        r"(\S+ > .+) FAILED$",  # Gradle
+    ),
+    last_lines=(r"\[(?:INFO|ERROR)\]",),
     settings_files=(
         SettingsFile(
             Purpose.TESTS,

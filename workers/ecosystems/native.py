@@ -68,5 +68,9 @@ NATIVE = Ecosystem(
     },
     variables=("CC", "CXX", "CFLAGS", "CXXFLAGS", "CPPFLAGS", "LDFLAGS"),
     installations={"bin/cmake": ("share/cmake*",)},
+    failed_tests=(
+        r"\d+ - (.+) \((?:Failed|Not Run|Timeout|SEGFAULT|Subprocess aborted)\)",  # CTest
+    ),
+    last_lines=(r"g?make(?:\[\d+\])?: ",),
     settings_files=(SettingsFile(Purpose.TASKS, "g?make", r"(?:GNUm|m|M)akefile(?:\.\w+)?|[^/]*\.mk"),),
 )

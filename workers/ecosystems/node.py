@@ -234,6 +234,16 @@ NODE = Ecosystem(
     variables=("NODE_ENV",),
     home_variables={"npm_config_prefix": ".local"},
     secrets=(".npmrc", "etc/npmrc", "versions/*/etc/npmrc"),
+    failed_tests=(
+        r"not ok \d+ (?:- )?(?!.*# (?i:todo|skip))(.+)",  # TAP
+        r"✖ (.+) \([\d.]+ms\)$",  # Node
+        r"● (?!Console$|Test suite failed|.*(?:Warning|Error):?$)(.+)",  # Jest
+        r"FAIL +(\S+ > .+)",  # Vitest
+    ),
+    last_lines=(
+        r"# (?:duration_ms|tests|suites|pass|fail|cancelled|skipped|todo) |ℹ |(?:Time|Duration|Start at)\b",
+        r"npm (?:error|ERR!|notice)|info Visit |\W*ELIFECYCLE|error Command failed|Node\.js v\d",
+    ),
     settings_files=(
         SettingsFile(Purpose.TASKS, "p?npm|yarn|bun|run-[sp]|turbo|lerna", r"package\.json", ("scripts",)),
         SettingsFile(

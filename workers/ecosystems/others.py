@@ -14,6 +14,7 @@ OTHERS = Ecosystem(
         "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, nodenv
     },
     secrets=("plugins/*/.git/config",),
+    failed_tests=(r"rspec (\./\S+)",),
     settings_files=(
         SettingsFile(Purpose.TASKS, "just|task|rake", r"\.?[Jj]ustfile|Taskfile\.ya?ml|Rakefile"),
         SettingsFile(Purpose.TESTS, "rspec|phpunit", r"\.rspec|phpunit\.xml(?:\.dist)?"),

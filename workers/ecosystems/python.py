@@ -358,6 +358,10 @@ PYTHON = Ecosystem(
         # Not a secret: this hook rewrites pyenv's read-only shims after `pip install`, and would fail.
         "pyenv.d/exec/pip-rehash.bash",
     ),
+    failed_tests=(
+        r"(?:FAILED|ERROR) ([^\s:]+\.py(?:::.+?)?)(?: - .*)?$",  # pytest
+        r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest
+    ),
     settings_files=(
         SettingsFile(Purpose.TASKS, "tox|nox", r"tox\.(?:ini|toml)|noxfile\.py"),
         SettingsFile(Purpose.TASKS, "pre-commit", r"\.pre-commit-config\.yaml"),

@@ -106,6 +106,10 @@ RUST = Ecosystem(
         VersionManager("rustup", "RUSTUP_HOME", ("HOME", ""), ".rustup", ("toolchains", "settings.toml")),
     ),
     secrets=("config.toml",),
+    failed_tests=(
+        r"test (.+) \.\.\. FAILED$",  # Cargo
+        r"FAIL \[ *[\d.]+s\] (.+)",  # nextest
+    ),
     settings_files=(
         SettingsFile(Purpose.TESTS, _TESTS, r"\.config/nextest\.toml"),
         SettingsFile(Purpose.TESTS, _TESTS, r"\.cargo/config(?:\.toml)?", pattern=r"\brunner\s*=.*"),

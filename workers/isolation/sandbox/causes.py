@@ -7,26 +7,13 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, first_names, without_colours
+from codeconvoy.workers.ecosystems.catalog import gather
 
 NAMED_TESTS = 3
 _MAX_LINE_CHARS = 1_000
 """The rest of a line is not searched, so that no pattern takes long."""
 
-_FAILED_TESTS = (
-    r"(?:FAILED|ERROR) ([^\s:]+\.py(?:::.+?)?)(?: - .*)?$",  # pytest
-    r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest
-    r"(?:--- FAIL: |=== FAIL: \S+ )(\S+) \(",  # Go, gotestsum
-    r"test (.+) \.\.\. FAILED$",  # Cargo
-    r"FAIL \[ *[\d.]+s\] (.+)",  # nextest
-    r"not ok \d+ (?:- )?(?!.*# (?i:todo|skip))(.+)",  # TAP
-    r"✖ (.+) \([\d.]+ms\)$",  # Node
-    r"● (?!Console$|Test suite failed|.*(?:Warning|Error):?$)(.+)",  # Jest
-    r"FAIL +(\S+ > .+)",  # Vitest
-    r"\[ERROR\] (\S+) +(?:-- )?Time elapsed: .*<<< (?:FAILURE|ERROR)!",  # Surefire
-    r"(\S+ > .+) FAILED$",  # Gradle
-    r"\d+ - (.+) \((?:Failed|Not Run|Timeout|SEGFAULT|Subprocess aborted)\)",  # CTest
-    r"rspec (\./\S+)",
-)
+_FAILED_TESTS = gather(lambda ecosystem: ecosystem.failed_tests)
 _ERRORS = (
     r"(?:\[ERROR\] |e: )?\S+\.\w+(?::\d+|:\[\d+,\d+\]|\(\d+,\d+\)).{0,12}\b(?i:error)\b",  # compilers, mypy
     r"\[ERROR\] \S+\.\w+:\[\d+,\d+\]|\S+\.go:\d+:\d+: |\S+\.py:\d+:\d+: [A-Z]+\d+ ",  # javac, Go, linters
@@ -34,11 +21,7 @@ _ERRORS = (
     r"(?:error|fatal|ERROR|FATAL)(?:\[\w+\])?: ",
     r"\d+:\d+ +error +\S|[A-Z]{1,4}\d{3,4} \S",  # ESLint, Ruff
 )
-_SUMMARY = re.compile(
-    r"# (?:duration_ms|tests|suites|pass|fail|cancelled|skipped|todo) |ℹ |npm (?:error|ERR!|notice)"
-    r"|g?make(?:\[\d+\])?: |\[(?:INFO|ERROR)\]|(?:Time|Duration|Start at)\b|info Visit |\W*ELIFECYCLE"
-    r"|error Command failed|Node\.js v\d|exit status \d+$|FAIL$|\W*$"
-)
+_SUMMARY = re.compile("|".join((r"\W*$", *gather(lambda ecosystem: ecosystem.last_lines))))
 """Lines with which tools end, whatever has failed."""
 
 

@@ -11,7 +11,6 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
@@ -20,6 +19,7 @@ from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.checkout_world import CheckoutWorld
 
@@ -83,16 +83,11 @@ class Project:
                 async with AsyncExitStack() as stack:
                     ways = Forwarding(sandbox, vendors)
                     stack.push_async_callback(ways.close)
-                    session = await sandbox.start(
-                        ["/bin/sh", "-c", script],
-                        await ways.to_registries(),
-                        read_only=checkout.tree.shared,
-                        stderr=asyncio.subprocess.STDOUT,
-                    )
-                    status, output = await CommandLog().record(script, session, 100_000)
-                assert status == 0, (output.decode(), ways.failures)
+                    project = ProjectSandbox(sandbox, FOR_CHECKOUTS, read_only=checkout.tree.shared)
+                    outcome = await project.run(script, await ways.to_registries())
+                assert outcome.has_passed, (outcome.output, ways.failures)
                 made, left_out = await collect_unfinished(checkout)
-                return ScriptRun(output.decode().strip(), made, ways.failures, left_out)
+                return ScriptRun(outcome.output, made, ways.failures, left_out)
 
         return asyncio.run(run())
 

@@ -1,9 +1,9 @@
 """The gate's worker on a real fold: what lands, who is blamed, and how many runs that takes."""
 
 import asyncio
-from dataclasses import replace
 from itertools import product
 from random import Random
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -23,7 +23,7 @@ from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
 from codeconvoy.workers.tasks.task_handler import MAX_QUEUED
 from tests.support.fakes.workspaces import NAME
-from tests.support.gate_world import LIMIT_SECONDS, GateWorld, report_of
+from tests.support.gate_world import LIMIT_SECONDS, GateWorld, report_of, runner_with
 from tests.support.task_world import a_task
 
 LINES = b"".join(b"line %d\n" % number for number in range(10))
@@ -351,19 +351,18 @@ def test_a_repair_is_not_blamed_for_a_later_step_of_the_check(passed: list[str],
 def test_a_failed_preflight_makes_a_green_head_red(is_red: bool) -> None:
     world = GateWorld({"a": b""})
 
-    class Runner:
-        async def execute(self, task: Task) -> Proposed:
-            found = Checked(passed=False, executed=True, exit_code=1, detail="expired", is_red=is_red)
-            return Proposed(snapshot=0, result=found)
+    checked = Checked(passed=False, executed=True, exit_code=1, detail="expired", cause="why", is_red=is_red)
+    runner = AsyncMock()
+    runner.execute.return_value = Proposed(snapshot=0, result=checked)
 
     async def fail(request: CheckRequest) -> CheckRun:
         return FAILURE
 
     world.interfere = fail
-    executor = replace(world.executor, runner=Runner())
+    executor = runner_with(world.gate, world.log, runner)
     command = world.log.workspace.base.check
     asyncio.run(executor.execute(a_task(CheckWork(command=command, is_preflight=True))))
-    assert world.state.red_output == "expired" * is_red
+    assert (world.state.red_output, world.state.red_cause) == (("expired", "why") if is_red else ("", ""))
     final = asyncio.run(executor.execute(a_task(CheckWork(command=command)))).result
     assert (final.passed, final.reason) == (not is_red, "by chance" * is_red)
 

@@ -27,7 +27,7 @@ from tests.support.gate_world import LIMIT_SECONDS, GateWorld, report_of, runner
 from tests.support.task_world import a_task
 
 LINES = b"".join(b"line %d\n" % number for number in range(10))
-FAILURE = CheckRun(CheckOutcome.FAILED, "by chance")
+FAILURE = CheckRun(CheckOutcome.FAILED, "by chance", cause="by chance")
 
 
 def fill(world: GateWorld, count: int, *broken: int) -> GateWorld:

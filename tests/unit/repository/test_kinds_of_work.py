@@ -12,8 +12,6 @@ KINDS = {kind.__name__ for kind in get_args(Work)}
 DISPATCH = {
     ("agents/executor.py", "execute"),
     ("checks/executor.py", "execute"),
-    ("finder/executor.py", "execute"),
-    ("gate/executor.py", "execute"),
     ("git/executor.py", "execute"),
     ("merges/executor.py", "execute"),
     ("model/prompts.py", "_first_prompt"),  # `Agent` has one method for all work, so a model dispatches here

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
-from codeconvoy.workers.tasks.checks.commands.causes import find_cause
+from codeconvoy.workers.tasks.checks.commands.causes import describe_failed, find_cause
 
 END = "\n# duration_ms 210.5\nnpm error Log: /home/x.log\nmake: *** [Makefile:2: test] Error 1\n"
 
@@ -35,12 +35,9 @@ def test_the_cause_is_not_the_last_line(output, cause):
     assert find_cause(output + END) == cause
 
 
-def test_a_report_comes_before_the_output():
-    assert find_cause("not ok 1 - a", ["cart::adds"]) == "cart::adds failed"
-
-
-@pytest.mark.parametrize("tests", [[], ["a\nb" * 500] * 9])
-def test_a_cause_is_one_short_line(tests):
-    cause = find_cause("Error: " + "x " * 100_000, tests)
+@pytest.mark.parametrize(
+    "cause", [find_cause("Error: " + "x " * 100_000), describe_failed(["a\nb" * 500] * 9)]
+)
+def test_a_cause_is_one_short_line(cause):
     assert len(cause) <= MAX_CAUSE_CHARS
     assert "\n" not in cause

@@ -15,7 +15,7 @@ from codeconvoy.workers.tasks.checks.commands.junit import argument_for, parse_r
 from codeconvoy.workers.tasks.checks.commands.junit_files import MAX_FILE_BYTES, JunitFiles
 from tests.support.git_repos import repository
 
-REPORTS = Path(__file__).parents[4] / "data" / "junit"
+REPORTS = Path(__file__).parents[5] / "data" / "junit"
 CART = "tests/test_cart.py"
 
 

@@ -10,11 +10,11 @@ import pytest
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
-from codeconvoy.workers.isolation.sandbox import services as services_module
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.services import running as services_module
 from codeconvoy.workers.isolation.services.presets import MAX_SERVICES
 from codeconvoy.workers.isolation.services.running import SandboxServices
 from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile

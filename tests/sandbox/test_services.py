@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 import sys
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -19,6 +20,7 @@ from codeconvoy.workers.isolation.services.presets import MAX_SERVICES
 from codeconvoy.workers.isolation.services.running import SandboxServices
 from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
+from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox
 from tests.support.sandboxed import run_sandboxed
 from tests.support.waits import WAIT_SECONDS
 
@@ -141,18 +143,18 @@ def test_a_service_outlasts_the_programs_of_an_agent_and_is_restarted(monkeypatc
         async with await open_sandbox(LIMITS) as sandbox:
 
             async def turn(line):
-                return (await log.record(line, await sandbox.start(["sh", "-c", line]), 100))[1].strip()
+                return (await ProjectSandbox(sandbox, LIMITS, log).run(line)).output
 
             servers = SandboxServices(sandbox, {"db": UNTIL_STOPPED}, log)
             await servers.start()
             await turn("true")
             await servers.verify()
-            assert await turn("grep -ls 'tmp/sto[p]' /proc/[0-9]*/cmdline") == b""  # so `pkill` misses it
+            assert await turn("grep -ls 'tmp/sto[p]' /proc/[0-9]*/cmdline") == ""  # so `pkill` misses it
             async with servers.restarting():
                 await turn("touch /tmp/stop")
                 return await turn("until [ $(wc -l < /tmp/starts) = 2 ]; do sleep 0.1; done; echo again")
 
-    assert asyncio.run(work()) == b"again"
+    assert asyncio.run(work()) == "again"
     assert b"exit status 3 while it was in use]\nbye" in log.content()
 
 
@@ -178,9 +180,9 @@ def test_services_count_against_the_memory_of_their_sandbox():
     # A cgroup may kill either of the two.
     command = f"{python(hold.format('too') + 'time.sleep(2)')}; exit 9"
     assert asyncio.run(beside(command, {}, limits)).exit_code == 9
-    assert (
-        asyncio.run(beside(command.replace("; exit 9", " && exit 9"), {"db": service}, limits)).exit_code != 9
-    )
+    command = command.replace("; exit 9", " && exit 9")
+    with suppress(ServiceFailed):
+        assert asyncio.run(beside(command, {"db": service}, limits)).exit_code != 9
 
 
 def test_variables_are_set_only_inside_the_sandbox():

@@ -288,14 +288,16 @@ class LeftOut(_Record, frozen=True, kw_only=True):
 
 
 class DraftPart(_Record, frozen=True, kw_only=True):
-    """A part of a draft that is too large for one record. Joined, they are a StoredResult in MessagePack."""
+    """A part of a large draft or a checkpoint. Joined, they are a StoredResult or a delta, in MessagePack."""
 
     sha256: str
-    """The hash of the joined parts."""
+    """The hash of the whole draft in MessagePack."""
     number: int
     """Counts the parts, from 0."""
     count: int
     content: bytes
+    base: str = ""
+    """If set, the parts hold a delta from the draft with this hash."""
 
 
 class StoredResult(_Record, frozen=True, kw_only=True):

@@ -85,7 +85,9 @@ async def read_draft(fleet: Fleet, state: TaskState) -> tuple[Proposed, Sequence
     stored = await latest_draft(fleet.records(), task)
     draft = stored.proposal.payload if stored is not None else None
     if stored is None or not isinstance(draft, Proposed):
-        remedy = "Only coding agents leave drafts, when they end. They are kept for a month"
+        remedy = (
+            "Only coding agents leave drafts, every few minutes and when they end. They are kept for a month"
+        )
         raise BadInput("TASK", f"task {task.task_id} has no draft", remedy)
     if stored.proposal.workspace != task.workspace:
         remedy = f"Use the task that it continues: {stored.proposal.task_id}"

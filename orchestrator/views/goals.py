@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.sentences import describe_answer, describe_step, sentence
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import first_line, short_goal
-from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause
+from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.escalation import taking_over
 from codeconvoy.schemas.job.state import JobState, Stage, TaskStatus, Unit
@@ -130,6 +130,8 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     wait, state = author.wait, author.state
     if wait is not None and not (wait.reason == NO_WORKER_YET and state.reason):
         return _waiting_standing(author, wait)
+    if author.activity and author.activity.repeats:
+        return GoalState.WORKING, describe_loop(author.activity)
     if (earlier := state.control.escalated_from) and state.reason.startswith(taking_over(earlier)):
         why = sentence(state.reason.removeprefix(taking_over(earlier)))
         return GoalState.SENT_BACK, f"{state.task.role} takes over: {why}"

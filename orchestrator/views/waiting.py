@@ -221,6 +221,13 @@ def _describe_work(task: Task) -> str:
     return f"role {task.role}"
 
 
+def describe_loop(activity: Activity) -> str:
+    """Describe an agent that repeats itself."""
+    return f"in a loop, the same step {activity.repeats} times: {short_line(activity.step)}".removesuffix(
+        ": "
+    )
+
+
 def describe_activity(state: TaskState, activity: Activity) -> str:
     """Describe in one line what a coding agent does, or waits for."""
     # The checkout of a reviewer or a tester has the author's edits from the start.
@@ -228,6 +235,8 @@ def describe_activity(state: TaskState, activity: Activity) -> str:
     tokens = f", {activity.tokens:,} tokens" if activity.tokens else ""
     spent = f", ${activity.cost_usd:.2f}" if activity.cost_usd else tokens
     step = f": {short_line(activity.step)}" if activity.step else ""
+    if activity.repeats:
+        step = f": {describe_loop(activity)}"
     if activity.waiting:
         step = f": waiting: {short_line(activity.waiting)}"
     return f"{state.task.role} {plain(label_of(state))}: {files}{spent}{step}"

@@ -1,7 +1,7 @@
 """Writes proposals and results, and waits for the answers."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -92,12 +92,15 @@ class ProposalWriter:
 
     async def store_draft(self, draft: StoredResult) -> None:
         """Write a draft to the log of results, in several records if it is too large for one."""
-        task_id = draft.proposal.task_id
         try:
-            await self._write(Outgoing(self.results, task_id, self.encode(draft)))
+            await self.store_parts([draft])
         except TooLarge:
-            for part in split_draft(draft):
-                await self._write(Outgoing(self.results, task_id, self.encode(part)))
+            await self.store_parts(split_draft(draft))
+
+    async def store_parts(self, parts: Iterable[StoredResult]) -> None:
+        """Write the records of a draft to the log of results, in their order."""
+        for part in parts:
+            await self._write(Outgoing(self.results, part.proposal.task_id, self.encode(part)))
 
     async def report_delay(self, task: Task, reason: str, *, is_preparing: bool = False) -> None:
         """Write to the log of a task's job why the task has to wait."""

@@ -15,6 +15,7 @@ from codeconvoy.schemas.workspace.landing import RequiredKeys, Verdict, fold
 from codeconvoy.schemas.workspace.state import Round, Workspace
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection import workspace_fields
+from codeconvoy.workers.runtime.projection.draft_parts import join_draft
 from codeconvoy.workers.runtime.projection.projector import change_of
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Snapshot, WorkspaceView
 
@@ -148,7 +149,13 @@ class MemoryWorkspaces:
         return [one for one in self.stored if (one.task_id, one.round) == (task_id, round_)]
 
     async def draft(self, task_id: str) -> StoredResult | None:
-        return next((one for one in reversed(self.drafts) if one.proposal.task_id == task_id), None)
+        records = [one for one in self.drafts if one.proposal.task_id == task_id]
+        starts = [
+            index
+            for index, one in enumerate(records)
+            if one.part is None or not (one.part.number or one.part.base)
+        ]
+        return join_draft(records[starts[-1] :]) if starts else None
 
     async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:
         return self.records[offset]

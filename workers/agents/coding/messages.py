@@ -23,6 +23,7 @@ NUDGE = "You have been silent for a while. Go on with the task, or say what keep
 
 INTERRUPTED = (
     "You were interrupted. Your copy of the project still holds your edits. "
+    "Your last steps may have run in part or unseen, so check their effect before you repeat them. "
     "Go on with the task where you have stopped."
 )
 QUESTIONS = (
@@ -180,6 +181,15 @@ def red_head_message(command: str, output: str) -> str:
     return (
         f"The project's check has failed without your edits: {command}\n"
         f"Mend only the failures that belong to your task, and add no new one.\n\n{output}"
+    )
+
+
+def loop_message(repeated: str) -> str:
+    """Ask an agent to leave a loop."""
+    return (
+        f"You have repeated {repeated}\nThat is no progress, and you will be stopped if you go on. Try "
+        "another way, or end and say what keeps you from the task. If you are waiting for something, put a "
+        "`sleep` into the command."
     )
 
 

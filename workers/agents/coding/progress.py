@@ -29,6 +29,8 @@ class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     tokens: int = 0
     waiting: str = ""
     """Why it waits for its model; empty if it does not."""
+    repeats: int = 0
+    """How often it has repeated the same tool calls, if it is in a loop."""
 
 
 class Begun(NamedTuple):

@@ -17,6 +17,7 @@ from codeconvoy.schemas.proposals import AgentSession, Carried
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.inbox import Inbox
+from codeconvoy.workers.agents.coding.loops import LoopGuard, session_entries, tool_uses_in
 from codeconvoy.workers.agents.coding.presets import Preset, PresetValues, start_of
 from codeconvoy.workers.agents.coding.printed_events import Progress, stored_cost
 from codeconvoy.workers.agents.coding.program import AgentProgram
@@ -37,6 +38,8 @@ MAX_TURNS = 3
 """Failed turns allowed in one round."""
 MAX_SESSION_BYTES = 32_000_000
 """A longer conversation is not stored, and the next round starts a new one."""
+SESSION_TAIL_BYTES = 1_000_000
+"""The end of a session file that is searched for a loop."""
 PLACEHOLDER_KEY = "convoy"
 
 T = TypeVar("T")
@@ -88,6 +91,9 @@ class AgentRun:
     refusals: Refusals = field(default_factory=Refusals)
     folders: Sequence[Path] = ()
     """The folders that the fleet writes to on this machine. A full disk there must not end the agent."""
+    checkpoint: Callable[[], Awaitable[None]] | None = None
+    """Called repeatedly while the agent runs, whenever its work could be continued from a draft."""
+    _loops: LoopGuard = field(default_factory=LoopGuard)
     _interrupts: int = 0
     _was_nudged: bool = False
     _reported: ReportedCost = field(default_factory=ReportedCost)
@@ -146,18 +152,21 @@ class AgentRun:
             return None
         if any(map(self.checkout.secrets.holds_secret, (content, *known.values()))):
             return None  # not redacted instead: a model's server refuses a conversation that was altered
+        if path.endswith(".jsonl"):  # a running or killed program may be in the middle of a line
+            whole, newline, rest = content.rpartition(b"\n")
+            content = whole + newline if newline and not session_entries(rest) else content
         files = tuple(Carried(path=name, content=text) for name, text in known.items())
         return AgentSession(session_id=self.session_id, path=path, content=content, known=files)
 
-    def _session_file(self) -> tuple[str, bytes | None]:
-        """Return the path of the conversation in the agent's home, and its content if it exists."""
+    def _session_file(self, limit: int = MAX_SESSION_BYTES + 1) -> tuple[str, bytes | None]:
+        """Return the conversation's path in the agent's home, and its content as `Directory.read` does."""
         pattern = self.program.preset.session
         if not self.session_id or not pattern:
             return "", None
         found = sorted(self.sandbox.home.glob(pattern.replace("{session}", self.session_id)))
         path = str(found[-1].relative_to(self.sandbox.home)) if found else ""
         with Directory(self.sandbox.home) as home:
-            return path, home.read(path, MAX_SESSION_BYTES + 1) if path else None
+            return path, home.read(path, limit) if path else None
 
     async def _watch(self, description: str, message: str, news: Update | None) -> tuple[AgentTurn, Ended]:
         """Run the program once. With a subscription, check the budget before, and book the cost after."""
@@ -168,11 +177,14 @@ class AgentRun:
         try:
             return turn, await turn.run(stdin)
         finally:
-            # The draft of a stopped turn needs its conversation. Before any step, that may lack the goal.
-            if turn.progress.step:
-                self.session_id = turn.progress.session or self.session_id
+            self._note_session(turn.progress)
             if self.program.subscription:
                 await self._book(turn.progress, time.monotonic() - began)
+
+    def _note_session(self, progress: Progress) -> None:
+        # The draft of an unfinished turn needs its conversation. Before any step, that may lack the goal.
+        if progress.step:
+            self.session_id = progress.session or self.session_id
 
     async def _book(self, report: Progress, seconds: float) -> None:
         session = report.session or self.session_id
@@ -218,6 +230,7 @@ class AgentRun:
             self.inbox.taken = 0
         message = "\n\n".join(filter(None, (message, self.refusals.take(), self.inbox.take())))
         self.record(EntryKind.PROMPT, message)
+        self.calls.recent_requests.clear()
         start = start_of(
             program.preset,
             PresetValues(
@@ -248,8 +261,26 @@ class AgentRun:
             was_nudged=self._was_nudged,
             inbox=self.inbox,
             record=self.record,
+            check_loop=self._check_loop,
         )
         return turn, start.stdin
+
+    async def _check_loop(self) -> str:
+        """Return a notice if the agent is in a loop.
+
+        Raises:
+            AgentError: it has had that notice, and has gone on.
+        """
+        requests = list(self.calls.recent_requests)
+        self.calls.recent_requests.clear()
+
+        def check() -> str:
+            if self.program.subscription:  # its requests don't pass the proxy
+                requests.append(session_entries(self._session_file(-SESSION_TAIL_BYTES)[1] or b""))
+            uses = next(filter(None, map(tool_uses_in, reversed(requests))), None)
+            return self._loops.check(uses, self.program.preset.title) if uses else ""
+
+        return await asyncio.to_thread(check) if requests or self.program.subscription else ""
 
     async def _pending_messages(self, news: Update | None, progress: Progress) -> str:
         """Report the agent's activity, and return a message for it if there is one.
@@ -259,6 +290,7 @@ class AgentRun:
         """
         if self.calls.failure is not None:
             raise self.calls.failure
+        self._note_session(progress)
         made = await self.checkout.collect()
         spent = self.calls.spent
         activity = Activity(
@@ -267,8 +299,13 @@ class AgentRun:
             cost_usd=spent.cost_usd if spent else progress.cost_usd,
             tokens=spent.tokens_in + spent.tokens_out if spent else 0,
             waiting=self.calls.waiting,
+            repeats=self._loops.loop.repeats if self._loops.loop else 0,
         )
         await self.activities.write(self.task.task_id, activity)
+        # Before its first step, a program may not have stored the turn's message in its conversation.
+        is_continuable = progress.step or not self.program.preset.session
+        if self.checkpoint and is_continuable and not find_full_disk(self.folders):
+            await self.checkpoint()
         # Recorded replies match only while the agent sees the same files and messages as before.
         is_replaying = self.is_repeated and not self.calls.has_new_reply
         if not (is_replaying and self.url):

@@ -71,6 +71,8 @@ class AgentTurn:
     inbox: Inbox = field(default_factory=Inbox)
     record: Callable[[EntryKind, str], None] = lambda kind, text: None
     """Adds a text to the transcript."""
+    check_loop: Callable[[], Awaitable[str]] | None = None
+    """Returns a notice if the agent repeats itself. Raises an error if it has to stop."""
 
     async def run(self, stdin: bytes) -> Ended:
         """Give the program its message, and wait for its end."""
@@ -109,6 +111,10 @@ class AgentTurn:
             await asyncio.sleep(max(rest, until_tick(clock(), LOOK_SECONDS)))
             looked_at = clock()
             message = await self.news(self.progress)
+            is_running = not (self.progress.has_ended or self.pending)
+            if is_running and self.check_loop is not None and (notice := await self.check_loop()):
+                self.may_interrupt = True
+                message = "\n\n".join(filter(None, (message, notice)))
             if self.inbox.unread and self._is_reachable():
                 self.may_interrupt = True  # the limit is for news that nobody has asked for
                 message = "\n\n".join(filter(None, (message, self.inbox.take())))

@@ -7,7 +7,7 @@ again.
 import asyncio
 import re
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -58,6 +58,8 @@ CLOSE_SECONDS = 2.0
 """Grace period before requests in flight are cancelled."""
 FLUSH_SECONDS = 0.5
 """Agents write their conversation to disk in the background."""
+RECENT_REQUESTS = 4
+"""Programs make requests beside their conversation, such as for a title."""
 _CACHED_FOR_AN_HOUR = re.compile(rb'"ttl": ?"1h"')
 _COMPACTS = re.compile(rb'"type": ?"compact_\d')
 
@@ -89,6 +91,8 @@ class AgentCalls:
         self.spent: Usage | None = None
         """The total cost of all calls; None before the first one. It is final once the proxy is closed: an
         agent may end before its last call is settled."""
+        self.recent_requests: deque[object] = deque(maxlen=RECENT_REQUESTS)
+        """The bodies of the last requests, until the agent's watcher takes them."""
         self.has_new_reply = False
         """Whether a reply came from the server: all earlier ones were recorded before a crash."""
         self.failure: AgentError | Paused | None = None
@@ -166,6 +170,7 @@ class AgentCalls:
                 await self._closing.wait()
                 raise Unavailable("worker", "it is stopping", "Another worker continues the task")
             asked = self._read(http, body)
+            self.recent_requests.append(asked.document)
             on_web = ", ".join(web_tools(asked.document))
             if on_web and not self._models.has_internet:
                 reason = f"{on_web} is not available: the role's option internet is false"

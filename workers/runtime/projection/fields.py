@@ -22,7 +22,7 @@ class Stored(msgspec.Struct, frozen=True, array_like=True):
     """The offsets on `results`, in order."""
     draft_round: int = 0
     draft: tuple[int, ...] = ()
-    """The offset of the draft, or those of all its parts."""
+    """The offset of the draft, or those of all its parts and deltas."""
     incomplete: str = ""
     """The hash of a newer draft of which parts are missing."""
     parts: tuple[int, ...] = ()

@@ -199,7 +199,7 @@ class ResultIndex(Silent[Stored]):
 
 
 def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
-    """Index a draft or a part of one. Only a complete draft replaces the previous one."""
+    """Index a draft or a part of one. Only a complete draft replaces the previous one; a delta extends it."""
     round_, part = draft.proposal.round, draft.part
     if round_ < state.draft_round:
         return state
@@ -211,6 +211,10 @@ def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
         offsets = (*earlier, offset)
         if len(offsets) < part.count:
             return msgspec.structs.replace(state, incomplete=part.sha256, parts=offsets)
+        if part.base:
+            if round_ != state.draft_round:
+                return state
+            offsets = (*state.draft, *offsets)
     return msgspec.structs.replace(state, draft_round=round_, draft=offsets, incomplete="", parts=())
 
 

@@ -80,7 +80,8 @@ def _milestone(goal: GoalView) -> str:
     if goal.state is GoalState.WAITING:
         return goal.reason if goal.authors and goal.authors[0].state.waits_for_needs else ""
     if goal.state is GoalState.WORKING and not any(task.wait for task in goal.authors):
-        return f"{_files_edited(goal)} edited"
+        is_looping = any(task.activity and task.activity.repeats for task in goal.authors)
+        return "looping" if is_looping else f"{_files_edited(goal)} edited"
     return cause_of(goal.reason)
 
 
@@ -210,10 +211,11 @@ def _gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
 
 
 def _edits(before: JobView | None, view: JobView) -> Iterator[str]:
-    """Yield a line for each coding agent that has edited a file, or begun to wait, between two views."""
+    """Yield a line for each coding agent that has edited a file, or begun to wait or loop, between views."""
     for task_id, activity in view.observed.activities.items():
         known = before.observed.activities.get(task_id) if before else None
         has_edited = activity.files and (known is None or known.files != activity.files)
         waits = activity.waiting and (known is None or cause_of(known.waiting) != cause_of(activity.waiting))
-        if has_edited or waits:
+        loops = activity.repeats and not (known and known.repeats)
+        if has_edited or waits or loops:
             yield describe_activity(view.job.tasks[task_id], activity)

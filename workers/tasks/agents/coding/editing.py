@@ -1,6 +1,6 @@
 """Runs a coding agent's round of edits: continues its draft, judges its edits, and proposes them.
 
-However the agent ends, its edits are stored as a draft before the checkout is removed.
+Its edits are stored as a draft every few minutes and, however it ends, before the checkout is removed.
 """
 
 import asyncio
@@ -37,6 +37,7 @@ from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
+from codeconvoy.workers.tasks.agents.coding.checkpoints import Checkpoints
 from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished, load_draft, storing_draft
 from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork, Reconciled, purpose_of
 from codeconvoy.workers.tasks.agents.coding.runs import AgentRuns, Tools
@@ -136,6 +137,9 @@ class EditRound:
 
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
         """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
+        if self._stores_failure and not self.run.program.starts_over:
+            checkpoints = Checkpoints(self.task, self.tools.writer.store_parts)
+            self.run.checkpoint = partial(checkpoints.store_if_due, self.collect_draft)
         async with storing_draft(self._store_draft, self.task.task_id, ends):
             return await self.complete(draft)
 
@@ -348,26 +352,32 @@ class EditRound:
             logger.exception("the draft of task %s is stored as its agent left it", self.task.task_id)
             return Reconciled(made, (), (), (), "")
 
-    async def _store_draft(self) -> None:
-        """Store the agent's edits, with its conversation if there is room."""
+    async def collect_draft(self) -> StoredResult:
+        """Return the agent's work so far. Its checkout stays as it is, so the agent may be running."""
+        # The conversation comes first: it must not report an edit that the files lack.
+        session = await asyncio.to_thread(self.run.read_session, self.others.known)
         proposed, left_out, objection = self._proposed, tuple[LeftOut, ...](), self._objection
         if proposed is None:
-            if not (self.run.has_started and self._stores_failure):
-                return  # the earlier draft stays
             made, left_out = await collect_unfinished(self.checkout)
             reconciled = await self._reconcile_draft(made)
             proposed = await self._propose(reconciled)
             if reconciled.questions:
                 objection = f"{objection}\n\n{reconciled.notice}".strip()
         writer, redact = self.tools.writer, self.tools.redact
-        draft = StoredResult(
+        return StoredResult(
             proposal=writer.record(self.task, redact_payload(proposed, redact)),
             is_draft=True,
-            session=await asyncio.to_thread(self.run.read_session, self.others.known),
+            session=session,
             objection=clean_text(objection, redact, MAX_OBJECTION_CHARS),
             left_out=(*left_out, *self._unseen.ignored),
             named_files=self._unseen.named,
         )
+
+    async def _store_draft(self) -> None:
+        """Store the agent's edits, with its conversation if there is room."""
+        if self._proposed is None and not (self.run.has_started and self._stores_failure):
+            return  # the earlier draft stays
+        draft, writer = await self.collect_draft(), self.tools.writer
         try:
             await writer.store_draft(draft)
         except (TooLarge, Refused):

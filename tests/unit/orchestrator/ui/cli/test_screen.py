@@ -200,6 +200,15 @@ def test_other_output_appears_above_the_screen(monkeypatch, name, make):
     assert b"\x1b[2K" in before and b"Add paging" in after
 
 
+def test_the_line_of_a_goal_shows_a_loop_once():
+    world, (paging,) = started("Add paging")
+    views = [view_of(world, **{paging.task_id: Activity(step="Bash ls", repeats=n)}) for n in (0, 5, 8)]
+    assert [list(everyday_events(before, after)) for before, after in pairwise(views)] == [
+        [f"{paging.task_id[:6]} Add paging · in a loop, the same step 5 times: Bash ls"],
+        [],
+    ]
+
+
 def test_a_pipe_gets_a_line_for_each_new_state_of_a_goal():
     world, (paging, prices) = started("Add paging", "Show prices")
     views = [view_of(world)]

@@ -1,0 +1,73 @@
+"""Stores the draft of a running agent every few minutes, so that a crash loses only the work since then."""
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable, Sequence
+
+from codeconvoy.schemas.proposals import GIT_HEAD, Proposed, StoredResult
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.runtime.projection.draft_parts import split_draft
+
+CHECKPOINT_SECONDS = 120.0
+CHECKPOINT_SHARE = 20
+"""The interval is at most the task's time divided by this."""
+WRITE_SECONDS = 20.0
+"""The agent is not watched during a write."""
+MAX_DELTAS = 100
+"""The most deltas that a reader has to apply."""
+
+logger = logging.getLogger(__name__)
+
+
+class Checkpoints:
+    """The checkpoints of one round on one worker. The first is a whole draft, and deltas follow it."""
+
+    def __init__(self, task: Task, write: Callable[[Sequence[StoredResult]], Awaitable[None]]) -> None:
+        self._task_id, self._write = task.task_id, write
+        self._seconds = min(CHECKPOINT_SECONDS, task.deadline_seconds / CHECKPOINT_SHARE)
+        self._due = time.monotonic() + self._seconds
+        self._base: StoredResult | None = None
+        """The last checkpoint, if it is known to be on the log."""
+        self._deltas = 0
+        self._room = 0
+        """The bytes that further deltas may take. If they outweigh their whole draft, a new one is cheap."""
+
+    async def store_if_due(self, collect: Callable[[], Awaitable[StoredResult]]) -> None:
+        """Store a checkpoint if the interval has passed. A failure never costs the agent its work."""
+        if time.monotonic() < self._due:
+            return
+        try:
+            await self.store(await collect())
+        except Exception as error:  # noqa: BLE001 - the next checkpoint, or the round's draft, replaces it
+            logger.warning("a checkpoint of task %s was not stored: %r", self._task_id, error)
+        self._due = time.monotonic() + self._seconds
+
+    async def store(self, draft: StoredResult) -> None:
+        """Store a draft, unless it is unchanged or must not be continued."""
+        if not _can_continue(draft) or (self._base is not None and _work_in(draft) == _work_in(self._base)):
+            return
+        base = self._base if self._room > 0 and self._deltas < MAX_DELTAS else None
+        records = await asyncio.to_thread(list, split_draft(draft, base))
+        self._base = None  # a write that fails may still reach the log
+        async with asyncio.timeout(WRITE_SECONDS):
+            await self._write(records)
+        size = sum(len(record.part.content) for record in records if record.part is not None)
+        self._base = draft
+        self._deltas, self._room = (0, size) if base is None else (self._deltas + 1, self._room - size)
+
+
+def _can_continue(draft: StoredResult) -> bool:
+    # On an older commit, as during a bisection, the files differ from the snapshot by reverted history.
+    if any(file.path == GIT_HEAD for file in draft.left_out):
+        return False
+    return bool(draft.session or _edits_in(draft))
+
+
+def _work_in(draft: StoredResult) -> object:
+    return _edits_in(draft), draft.session, draft.left_out, draft.objection
+
+
+def _edits_in(draft: StoredResult) -> Sequence[object]:
+    payload = draft.proposal.payload
+    return payload.edits if isinstance(payload, Proposed) else ()

@@ -9,7 +9,7 @@ import pytest
 from redis import Redis
 
 from tests.support.agent_jobs import KEY, Place
-from tests.support.agent_model import editor, results
+from tests.support.agent_model import editor, perform, results
 from tests.support.billing_model import BillingModel
 from tests.support.coding_agents import installed_agents
 from tests.support.fleets import CORE, Fleet, unique_prefix, until
@@ -206,3 +206,14 @@ def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_
     assert ended["spent"]["tokens"] == 101_000 * len(place.server.asked)
     tree = place.files(ended["branch"])
     assert "first" in tree and "second" not in tree
+
+
+def test_a_loop_is_stopped_with_a_subscription(place, kafka, redis_url, prefix):
+    names = ("HOME", "PATH", "ANTHROPIC_BASE_URL", "CONVOY_OWN_MACHINE")
+    environment = {**{name: place.fleet.environment[name] for name in names}, "CLAUDE_CODE_OAUTH_TOKEN": KEY}
+    place.server.model = lambda asked: perform(asked, "RUN pwd\n" * 300)
+    with Fleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
+        fleet.share(*CORE, "claude-code")
+        job = fleet.ended(fleet.submit(place.job({"role": "claude-code", "goal": "Look around"})))
+    assert job.status == "failed" and "stopped in a loop" in job.reason, job.reason
+    assert "You have repeated" in str(place.server.asked[-1].body)

@@ -5,7 +5,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
 
-from codeconvoy.schemas.proposals import GIT_HEAD, Proposed, StoredResult
+from codeconvoy.schemas.proposals import GIT_HEAD, Edit, Proposed, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.runtime.projection.draft_parts import split_draft
 
@@ -16,6 +16,8 @@ WRITE_SECONDS = 20.0
 """The agent is not watched during a write."""
 MAX_DELTAS = 100
 """The most deltas that a reader has to apply."""
+MAX_SKIPPED = 5
+"""Checkpoints that are skipped in a row because they lack a file's edits, as while those are stashed."""
 
 logger = logging.getLogger(__name__)
 
@@ -29,7 +31,7 @@ class Checkpoints:
         self._due = time.monotonic() + self._seconds
         self._base: StoredResult | None = None
         """The last checkpoint, if it is known to be on the log."""
-        self._deltas = 0
+        self._deltas = self._skipped = 0
         self._room = 0
         """The bytes that further deltas may take. If they outweigh their whole draft, a new one is cheap."""
 
@@ -47,6 +49,10 @@ class Checkpoints:
         """Store a draft, unless it is unchanged or must not be continued."""
         if not _can_continue(draft) or (self._base is not None and _work_in(draft) == _work_in(self._base)):
             return
+        if self._base is not None and _drops_edits(draft, self._base) and self._skipped < MAX_SKIPPED:
+            self._skipped += 1
+            return
+        self._skipped = 0
         base = self._base if self._room > 0 and self._deltas < MAX_DELTAS else None
         records = await asyncio.to_thread(list, split_draft(draft, base))
         self._base = None  # a write that fails may still reach the log
@@ -64,10 +70,15 @@ def _can_continue(draft: StoredResult) -> bool:
     return bool(draft.session or _edits_in(draft))
 
 
+def _drops_edits(draft: StoredResult, previous: StoredResult) -> bool:
+    dropped = {edit.path for edit in _edits_in(previous)} - {edit.path for edit in _edits_in(draft)}
+    return any(file.path in dropped for file in draft.left_out)
+
+
 def _work_in(draft: StoredResult) -> object:
     return _edits_in(draft), draft.session, draft.left_out, draft.objection
 
 
-def _edits_in(draft: StoredResult) -> Sequence[object]:
+def _edits_in(draft: StoredResult) -> Sequence[Edit]:
     payload = draft.proposal.payload
     return payload.edits if isinstance(payload, Proposed) else ()

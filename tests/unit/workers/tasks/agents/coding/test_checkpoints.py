@@ -17,7 +17,7 @@ from codeconvoy.workers.runtime.projection import draft_parts
 from codeconvoy.workers.runtime.projection.draft_parts import join_draft
 from codeconvoy.workers.runtime.projection.fields import Stored
 from codeconvoy.workers.runtime.projection.projector import ResultIndex
-from codeconvoy.workers.tasks.agents.coding.checkpoints import Checkpoints
+from codeconvoy.workers.tasks.agents.coding.checkpoints import MAX_SKIPPED, Checkpoints
 from tests.support import contexts
 from tests.support.agent_rounds import Agent, follow, two
 from tests.support.checkout_world import as_agent
@@ -79,6 +79,16 @@ def test_unchanged_work_and_an_old_commit_are_not_stored():
     bisecting = replace(draft_of(b"one two", a=b"0"), left_out=(LeftOut(path=GIT_HEAD, reason="older"),))
     store(log.checkpoints(), draft, draft_of(b"one", 1, a=b"1"), bisecting)
     assert len(log.values) == 1 and log.draft() == draft
+
+
+def test_edits_that_are_stashed_for_a_while_stay_in_the_checkpoint():
+    log, draft = ResultsLog(), draft_of(b"one", a=b"1")
+    checkpoints = log.checkpoints()
+    stashed = replace(draft_of(b"one two"), left_out=(LeftOut(path="a", reason="in stash@{0}"),))
+    store(checkpoints, draft, *[stashed] * MAX_SKIPPED)
+    assert log.draft() == draft
+    store(checkpoints, stashed)
+    assert log.draft() == stashed
 
 
 def test_deltas_of_a_former_worker_are_skipped():

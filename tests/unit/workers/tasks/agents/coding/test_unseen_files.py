@@ -51,7 +51,7 @@ class Rounds:
             return await work.complete_and_store(agent.former, asyncio.get_running_loop().time() + 600)
 
         work = agent.begin(take_turn)
-        work.tools.writer = SimpleNamespace(record=record, store_draft=store)
+        work.tools.writer = SimpleNamespace(record=record, store_draft=store, store_parts=None)
         work.tools.redact, work.run.has_started = PATTERN_REDACTOR, True
         set_up(work)
         proposed = asyncio.run(complete())

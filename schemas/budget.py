@@ -2,7 +2,7 @@
 
 For each call of a job with a budget there are two facts: that it begins, with the most that it can
 cost, written before anything is sent; and that it has ended, with what it did cost. A call of which
-only the first is there counts in full.
+only the first is there counts at the estimate in it, which a long call raises from time to time.
 """
 
 import math
@@ -57,6 +57,12 @@ class OpenCall(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     until: int
     """The time when the call counts as lost, in milliseconds since the epoch."""
     task_id: str = ""
+    estimate: Amounts | None = None
+
+    @property
+    def cost(self) -> Amounts:
+        """What the call counts as until it ends, or for good if its worker has died."""
+        return self.worst if self.estimate is None else self.estimate
 
 
 class Ledger(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,8 +79,8 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def total(self) -> Amounts:
-        """The job's cost if every open call reaches its worst case."""
-        return total(self.spent, (call.worst for call in self.open.values()))
+        """The job's cost with the estimates of the open calls."""
+        return total(self.spent, (call.cost for call in self.open.values()))
 
 
 def total(first: Amounts, rest: Iterable[Amounts]) -> Amounts:
@@ -84,15 +90,26 @@ def total(first: Amounts, rest: Iterable[Amounts]) -> Amounts:
     return first
 
 
-def began(ledger: Ledger, call_id: str, worst: Amounts, timestamp: int, task_id: str = "") -> Ledger:
-    """Return the ledger after a call has begun."""
-    if call_id in ledger.open:
-        return ledger
+def began(
+    ledger: Ledger,
+    call_id: str,
+    worst: Amounts,
+    timestamp: int,
+    task_id: str = "",
+    estimate: Amounts | None = None,
+) -> Ledger:
+    """Return the ledger after a call has begun, or has raised its estimate."""
+    if (call := ledger.open.get(call_id)) is not None:
+        if estimate is None or estimate.ms < call.cost.ms:
+            return ledger
+        call = msgspec.structs.replace(call, estimate=estimate)
+        return msgspec.structs.replace(ledger, open={**ledger.open, call_id: call})
     until = timestamp + worst.ms + 1000 * GRACE_SECONDS
-    open_calls = {**ledger.open, call_id: OpenCall(worst=worst, until=until, task_id=task_id)}
+    call = OpenCall(worst=worst, until=until, task_id=task_id, estimate=estimate)
+    open_calls = {**ledger.open, call_id: call}
     spent = ledger.spent
     if len(open_calls) > MAX_OPEN_CALLS:
-        spent += open_calls.pop(next(iter(open_calls))).worst
+        spent += open_calls.pop(next(iter(open_calls))).cost
     return msgspec.structs.replace(ledger, spent=spent, open=open_calls, calls=ledger.calls + 1)
 
 

@@ -180,21 +180,24 @@ class TaskDelayed(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallBegun"):
-    """A model is about to be called for a job with a budget. Written before the request is sent."""
+    """A model is about to be called for a job with a budget. Written before the request is sent, and again
+    with a higher estimate while it runs."""
 
     call_id: str
     task_id: str
     round: int
     worst: Amounts
     """The most that all attempts of the call can cost."""
+    estimate: Amounts | None = None
+    """What the call counts as if its worker dies before its next fact; None: its worst case."""
 
 
 class CallEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallEnded"):
-    """A model call has ended. Without this fact, the call counts at its worst-case cost."""
+    """A model call has ended. Without this fact, the call counts at its last estimate."""
 
     call_id: str
     spent: Amounts
-    """The cost of the call. An attempt with an unknown outcome counts at its worst-case cost."""
+    """The cost of the call. An attempt with an unknown outcome is estimated."""
     assumed: tuple[Assumed, ...] = ()
     """The parts of the cost that are estimates."""
 

@@ -143,7 +143,8 @@ def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:
     """Count what a model call costs, also if that is known only after the job's end."""
     ledger = step.job.ledger
     if isinstance(fact, CallBegun):
-        step.change(ledger=budget.began(ledger, fact.call_id, fact.worst, timestamp, fact.task_id))
+        begun = budget.began(ledger, fact.call_id, fact.worst, timestamp, fact.task_id, fact.estimate)
+        step.change(ledger=begun)
         if fact.call_id not in ledger.open:
             stop_if_over_limit(step, fact.task_id, fact.round)
     else:

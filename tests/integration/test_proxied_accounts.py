@@ -6,19 +6,22 @@ Expected costs are in millionths of a dollar, summed from the vendors' published
 import asyncio
 import base64
 import threading
+from contextlib import suppress
 
 import httpx2
 import pytest
 
+from codeconvoy.schemas.job_facts import CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Failure
 from codeconvoy.workers.llm.proxy import waits
 from tests.support.llm_server import HANG, STALL, ModelServer, Raw, document, midway, status
 from tests.support.llm_shapes import Said, encoded, error_event, events, failed_event, whole
-from tests.support.proxied import KEY, PROXIED, Place, limit_of, run
+from tests.support.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
 from tests.support.waits import WAIT_SECONDS
 
 MODELS = {"messages": "claude-opus-5-5", "responses": "gpt-6-astra", "chat": "gpt-6-astra"}
+INPUTS = {"responses": "input"}
 PICTURE = "A" * 2_000_000
 PDF = base64.b64encode(b"%PDF /Type /Pages /Type /Page /Type/Page " + bytes(1_500_000)).decode()
 
@@ -140,6 +143,27 @@ def test_an_empty_account_ends_the_agent_after_one_request(place, api, error):
     assert calls.failure.failure is Failure.QUOTA and len(place.server.asked) == 1
 
 
+@pytest.mark.parametrize(("api", "sent"), [("messages", 1), ("messages", 4), ("responses", 1), ("chat", 2)])
+def test_a_broken_stream_costs_about_as_much_as_a_whole_one(place, api, sent):
+    turns = [{"role": "user", "content": "word " * 80_000}]
+    said = Said("done", usage=(100_000, 99_000, 1_000))
+    place.server.script.extend((said, stream(api, *events(api, said)[:sent])))
+    costs = []
+
+    async def test():
+        async with place.client(api) as client:
+            for text in ("first", "second"):
+                turns.append({"role": "user", "content": text})
+                body = {**client.body(model=MODELS[api]), LIMITS[api]: 50_000}
+                with suppress(httpx2.RemoteProtocolError):
+                    await client.http.post(client.path(), json={**body, INPUTS.get(api, "messages"): turns})
+        costs.extend(fact.spent.usd for fact in place.log.facts if isinstance(fact, CallEnded))
+
+    run(place, test)
+    whole_reply, broken = costs
+    assert whole_reply < broken < 2 * whole_reply
+
+
 def test_a_request_is_not_retried_if_the_server_forbids_it(place):
     got, _ = ask(place, "messages", status(429, {"x-should-retry": "false"}))
     assert (got.status_code, got.headers["x-should-retry"], len(place.server.asked)) == (429, "false", 1)
@@ -174,7 +198,7 @@ def test_a_call_may_take_the_whole_time_of_its_task_but_not_in_silence(place):
     place.options, place.seconds = {"idle_seconds": "0.5"}, 7_200
     got, _ = ask(place, "messages", HANG)
     assert got.status_code == 200 and place.log.facts[0].worst.ms == 7_200_000
-    assert booked(place)[1] > 0, "the silent call is assumed to have cost its worst case"
+    assert booked(place)[1] > 0, "the cost of the silent call is estimated"
 
 
 def test_the_tasks_deadline_ends_a_stream(place):

@@ -5,7 +5,7 @@ A provider makes one call: no retry, no cache, no budget. Those are providers to
 """
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Protocol
@@ -18,7 +18,8 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.llm.usage import NO_SURCHARGES, Surcharges, Tokens
+from codeconvoy.workers.llm.partial_reply import PartialReply
+from codeconvoy.workers.llm.usage import NO_SURCHARGES, InputSize, Surcharges, Tokens, valid_tokens
 from codeconvoy.workers.source_code import tokens
 
 Credentials = Mapping[str, str]
@@ -64,8 +65,8 @@ class Origin:
 class Meter(Protocol):
     """Counts what the requests of one call cost."""
 
-    async def begin(self) -> None:
-        """Note that a request is about to be sent.
+    async def begin(self, estimate: Callable[[float], Amounts]) -> None:
+        """Note that a request is about to be sent. `estimate` gives its cost if it breaks in so many seconds.
 
         Raises:
             Unavailable: it must not be.
@@ -124,6 +125,7 @@ class Forwarded:
     """The most that the request can bring."""
     hides_usage: bool = False
     """The usage is asked for, which the program has not done: so it does not get it."""
+    input_size: InputSize = field(default_factory=InputSize)
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +152,8 @@ class Call:
     forwarded: Forwarded | None = None
     """The request of another program, if it is one. Then `system` and `messages` are what is new in it, for
     people who read the conversation."""
+    partial: PartialReply | None = None
+    """The reply is read into this, so that its cost is known if it breaks. Set inside of the chain."""
 
 
 class Stop(StrEnum):
@@ -252,9 +256,6 @@ class CallFailed(AgentError):
         """The requests that the server takes at a time, if it refused one more; 0: it named no number."""
         self.usage_limit: float | None = None
         """Seconds until the account may call again, if it has reached a usage limit."""
-        self.billed: Tokens | None = None
-        """The tokens that the request has used, if the server ended its reply with an error."""
-        self.is_billed_estimated = False
 
     def __str__(self) -> str:
         return self.reason
@@ -316,7 +317,9 @@ def fingerprint(provider: str, request: Call) -> str:
     said: tuple[str, object] = (provider, request.forwarded and request.forwarded.identity)
     if request.forwarded is None:
         plain = replace(request, deadline_seconds=0.0, origin=None, meter=None, left_out=frozenset())
-        said = (provider, plain)
+        fields = msgspec.to_builtins(replace(plain, partial=None))
+        del fields["partial"]  # stored fingerprints were made without it
+        said = (provider, fields)
     return hashlib.sha256(msgspec.json.encode(said, order="sorted")).hexdigest()
 
 
@@ -331,10 +334,6 @@ def whole_characters(text: str) -> str:
     """Join the halves of characters that a server has sent one after the other, as `\\ud83d` and `\\ude00`. A
     half without the other one can't be stored, and is replaced."""
     return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
-
-
-_TOO_MANY = 2**40
-"""Tokens that no request can have."""
 
 
 def reply_of(
@@ -359,26 +358,17 @@ def reply_of(
         written: of the tokens in, what the server put into its cache.
     """
     text = whole_characters(text)
-    match (*(counted or ()), written):
-        case (int() as into, int() as cached, int() as out, int() as stored) if (
-            0 < into < _TOO_MANY
-            and 0 <= out < _TOO_MANY
-            and min(cached, stored) >= 0
-            and cached + stored <= into
-        ):
-            estimated = False
-        case _:
-            into, cached, out, stored = input_tokens(request), 0, tokens.estimate(text), 0
-            estimated = True
+    reported = valid_tokens(*counted, written) if counted else None
+    billed = reported or Tokens(input_tokens(request), 0, tokens.estimate(text))
     usage = Usage(
         provider=provider,
         model=request.model,
-        tokens_in=into,
-        tokens_cached=cached,
-        tokens_out=out,
+        tokens_in=billed.into,
+        tokens_cached=billed.cached,
+        tokens_out=billed.out,
         cost_usd=0.0,
         prompt_sha256=fingerprint(provider, request),
     )
     if stop is Stop.FINISHED and not text.strip():
         stop = Stop.EMPTY
-    return Reply(text, usage, stop, request_id or "", estimated, stored)
+    return Reply(text, usage, stop, request_id or "", reported is None, billed.written)

@@ -35,6 +35,35 @@ class Tokens:
     surcharges: Surcharges = NO_SURCHARGES
 
 
+@dataclass(frozen=True, slots=True)
+class InputSize:
+    """What is known of a request's input before the server has counted it."""
+
+    counted: int = 0
+    """The tokens that the server has counted in an earlier request of the conversation."""
+    new: int = 0
+    """The most tokens that the rest can have."""
+    is_cached: bool = False
+    """The server is expected to have the earlier request in its cache."""
+
+
+_TOO_MANY = 2**40
+"""Tokens that no request can have."""
+
+
+def valid_tokens(into: object, cached: object, out: object, written: object) -> Tokens | None:
+    """Return the tokens that a server has reported; None if a count is missing or impossible."""
+    if not (
+        isinstance(into, int)
+        and isinstance(cached, int)
+        and isinstance(out, int)
+        and isinstance(written, int)
+    ):
+        return None
+    has_input = 0 < into < _TOO_MANY and min(cached, written) >= 0 and cached + written <= into
+    return Tokens(into, cached, out, written) if has_input and 0 <= out < _TOO_MANY else None
+
+
 def percent_of(fields: Mapping[str, object]) -> int:
     """Return the percentage of the ordinary prices that the fields of a request or reply select.
 

@@ -1,5 +1,4 @@
 """The part of a fleet that workers use. The orchestrator's `Fleet` implements it."""
-# ruff: noqa: D102 - `Fleet` documents each member
 
 from typing import Protocol
 

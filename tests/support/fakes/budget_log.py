@@ -25,7 +25,8 @@ class Log:
         self.facts.append(fact)
         ledger = self.ledgers.get(job_id, Ledger())
         if isinstance(fact, CallBegun):
-            ledger = budget.began(ledger, fact.call_id, fact.worst, int(1000 * clock()))
+            now = int(1000 * clock())
+            ledger = budget.began(ledger, fact.call_id, fact.worst, now, fact.task_id, fact.estimate)
         else:
             ledger = budget.ended(ledger, fact.call_id, fact.spent, fact.assumed)
         self.ledgers[job_id] = ledger

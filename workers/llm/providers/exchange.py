@@ -6,7 +6,6 @@ Its own reading of streams hides their end ([DONE]), which some servers have ins
 """
 
 import json
-import math
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
@@ -17,6 +16,7 @@ from typing import Any, Protocol
 import httpx2
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.workers.llm.partial_reply import PartialReply
 from codeconvoy.workers.llm.provider import (
     Call,
     CallFailed,
@@ -24,7 +24,6 @@ from codeconvoy.workers.llm.provider import (
     Reply,
     Stop,
     host_of,
-    input_tokens,
     reply_of,
 )
 from codeconvoy.workers.llm.providers.dialect import STREAM, WHOLE, explained, is_limit_too_high, refusals
@@ -35,14 +34,12 @@ from codeconvoy.workers.llm.providers.http_errors import (
     said_failure,
 )
 from codeconvoy.workers.llm.providers.transport import request_id_in, request_to, timeout_of
-from codeconvoy.workers.llm.usage import NO_SURCHARGES, Surcharges, Tokens
 
 Document = dict[str, Any]
 DONE: Document = {}
 """The end of a chat stream."""
 UNNAMED = 2
 """Streams without a finish reason, after which a server is taken to have none."""
-_CHARS_PER_TOKEN = 3
 _NOT_THE_REQUEST = (Failure.KEY, Failure.QUOTA, Failure.RATE_LIMITED)
 _EVENT_FIELDS = (b"", b"id", b"retry")
 
@@ -57,27 +54,11 @@ class End(Enum):
     CUT = "cut"
 
 
-@dataclass(slots=True)
-class PartialReply:
-    """The part of a reply that has been received."""
-
-    text: str = ""
-    finish_reason: str = ""
-    """The finish reason as the server wrote it; empty if it has sent none."""
-    is_refusal: bool = False
-    calls_tools: bool = False
-    usage: tuple[object, object, object] | None = None
-    """Arguments of `reply_of`."""
-    tokens_written: int = 0
-    surcharges: Surcharges = NO_SURCHARGES
-    streamed_chars: int = 0
-    """Length of all output streamed so far, including reasoning and tool arguments."""
-
-    def as_reply(self, provider: str, request: Call, stop: Stop, request_id: str = "") -> Reply:
-        """Return what has been received as a reply. A usage that is missing or impossible is estimated."""
-        reply = reply_of(provider, request, self.text, stop, self.usage, request_id, self.tokens_written)
-        written_1h = min(self.surcharges.written_1h, reply.tokens_written)
-        return replace(reply, surcharges=replace(self.surcharges, written_1h=written_1h))
+def as_reply(partial: PartialReply, provider: str, request: Call, stop: Stop, request_id: str) -> Reply:
+    """Return what has been received as a reply. A usage that is missing or impossible is estimated."""
+    reply = reply_of(provider, request, partial.text, stop, partial.usage, request_id, partial.tokens_written)
+    written_1h = min(partial.surcharges.written_1h, reply.tokens_written)
+    return replace(reply, surcharges=replace(partial.surcharges, written_1h=written_1h))
 
 
 class ReplyReader(Protocol):
@@ -127,6 +108,7 @@ class Server:
             CallFailed: there is no reply, or not a whole one. `refused` holds the features that the server
                 does not take.
         """
+        reader.partial = request.partial or reader.partial
         timeout = timeout_of(self.idle_seconds if STREAM in used else None)
         try:
             async with (
@@ -148,7 +130,8 @@ class Server:
         try:
             async for document, is_whole in documents(response.aiter_bytes()):
                 if (error := error_in(document)) is not None:
-                    raise with_usage(said_failure(self.name, error, self.key), request, reader, document)
+                    note_error(reader, document)
+                    raise said_failure(self.name, error, self.key)
                 is_last = document is DONE or reader.add(document)
                 if is_whole:
                     if reader.partial == PartialReply():
@@ -177,7 +160,7 @@ class Server:
         partial = reader.partial
         stop = stop_for(reader.finish, partial.finish_reason, self.name) if partial.finish_reason else None
         self._names_reasons |= stop is not None and end is not End.WHOLE
-        reply = partial.as_reply(self.provider, request, stop or Stop.FINISHED, request_id_in(headers))
+        reply = as_reply(partial, self.provider, request, stop or Stop.FINISHED, request_id_in(headers))
         if stop is None:
             reply = self._without_reason(request, reply, end)
         if partial.is_refusal or partial.calls_tools:
@@ -215,22 +198,11 @@ def error_in(document: object) -> object:
     return None
 
 
-def with_usage(failed: CallFailed, request: Call, reader: ReplyReader, last: Document) -> CallFailed:
-    """Add to the error that ended a reply what is billed: the usage that was reported, and the output seen.
-
-    With neither, the server has refused the request, which costs nothing.
-    """
+def note_error(reader: ReplyReader, last: Document) -> None:
+    """Take the event with which the server has ended a reply as failed."""
+    reader.partial.has_error = True
     if isinstance(response := last.get("response"), dict):  # OpenAI's failed response may hold the usage
         reader.add({"output": [], "usage": response.get("usage")})
-    partial = reader.partial
-    seen = math.ceil(partial.streamed_chars / _CHARS_PER_TOKEN)
-    into, cached, out = partial.usage or (None, 0, None)
-    reply = replace(partial, usage=(into, cached, out or seen)).as_reply("", request, Stop.FINISHED)
-    failed.billed = reply.tokens
-    if reply.usage_estimated:
-        failed.billed = Tokens(input_tokens(request) if seen else 0, 0, seen)
-    failed.is_billed_estimated = bool(seen) and (reply.usage_estimated or not out)
-    return failed
 
 
 def note_refusals(failed: CallFailed, used: Collection[str]) -> None:

@@ -8,12 +8,15 @@ from dataclasses import dataclass, field
 
 from typing_extensions import override
 
-from codeconvoy.workers.llm.providers.exchange import Document, PartialReply, ReplyReader
+from codeconvoy.workers.llm.partial_reply import PartialReply
+from codeconvoy.workers.llm.providers.exchange import Document, ReplyReader
 from codeconvoy.workers.llm.providers.finish_reasons import CHAT, MESSAGES, RESPONSES, later
 from codeconvoy.workers.llm.usage import Surcharges, percent_of
 
 _TEXT_PARTS = (None, "text", "output_text")
 _TOOL_ITEMS = ("function_call", "custom_tool_call")
+_SERVER_ITEMS = ("web_search_call", "file_search_call", "code_interpreter_call", "mcp_call")
+_SERVER_BLOCKS = ("server_tool_use", "mcp_tool_use", "compaction")
 _COUNTS = ("input_tokens", "cache_read_input_tokens", "cache_creation_input_tokens", "output_tokens")
 _BILLED_APART = ("compaction", "advisor_message")
 """Anthropic's iterations whose tokens are not in the totals of a message."""
@@ -73,6 +76,9 @@ class Response(ReplyReader):
         self.partial.streamed_chars += _chars(document.get("delta"))
         if event == "response.output_text.delta":
             self.partial.text += document["delta"]
+        elif event == "response.output_item.added":
+            self.partial.has_output = True
+            self.partial.ran_tools |= (document.get("item") or {}).get("type") in _SERVER_ITEMS
         elif event in _LAST or "output" in document:
             self._end(document["response"] if event in _LAST else document)
             return True
@@ -138,6 +144,8 @@ class MessagesReader(ReplyReader):
     def _add_blocks(self, message: Document) -> None:
         blocks = message.get("content") or []
         self.partial.text += text_of(blocks)
+        self.partial.has_output |= bool(blocks)
+        self.partial.ran_tools |= any(block.get("type") in _SERVER_BLOCKS for block in blocks)
         self.partial.calls_tools |= any(block.get("type") == "tool_use" for block in blocks)
         self.partial.finish_reason = str(message.get("stop_reason") or self.partial.finish_reason)
         self._count(message)

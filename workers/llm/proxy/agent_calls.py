@@ -54,6 +54,8 @@ GROWTH = 4
 """After a longer reply, which may have been cut off, a request waits for this multiple of its length."""
 MAX_SEARCHES = 20
 """Held for a request with a web tool."""
+CACHE_SECONDS = 300.0
+"""The shortest time for which vendors keep a request in their cache."""
 CLOSE_SECONDS = 2.0
 """Grace period before requests in flight are cancelled."""
 FLUSH_SECONDS = 0.5
@@ -198,6 +200,7 @@ class AgentCalls:
         await self._settled()
         self._check_task_limit(self.spent)
         bound, new = await self._most_input(asked, model, parts)
+        asked_at = time.time()
         identity = self._identities.of(asked.target, asked.document, parts)
         origin, number = self._origin, self._delivered[identity]
         own_limit = max(asked.limits.values(), default=None)
@@ -221,6 +224,7 @@ class AgentCalls:
             surcharges=_most_surcharges(asked, bound),
             hides_usage=asked.lacks_usage,
             receiver=receiver,
+            input_size=self._conversation.size_of(parts, asked_at),
         )
         call = Call(
             model=model,
@@ -237,7 +241,8 @@ class AgentCalls:
         self.spent = total([*([self.spent] if self.spent else []), reply.usage])
         if not reply.usage_estimated:
             self._last_output = reply.usage.tokens_out
-            counted = CountedRequest.of(parts, reply.usage.tokens_in)
+            has_cache = bool(reply.usage.tokens_cached or reply.tokens_written) and not reply.recorded
+            counted = CountedRequest.of(parts, reply.usage.tokens_in, (asked_at + CACHE_SECONDS) * has_cache)
             self._conversation.add(counted)
             if name := _cell(model, parts):
                 await self._models.counts.change(name, lambda _state, _now: (counted, None))

@@ -18,6 +18,7 @@ import msgspec
 from codeconvoy.workers.llm.provider import Message
 from codeconvoy.workers.llm.providers.dialect import GEMINI_CONFIG
 from codeconvoy.workers.llm.safeguards.worst_case import MESSAGE_TOKENS, OVERHEAD_TOKENS
+from codeconvoy.workers.llm.usage import InputSize
 
 REMEMBERED = 16
 """Requests that are compared with: the main conversation, and those of agents that it has started."""
@@ -58,11 +59,14 @@ class CountedRequest(msgspec.Struct, frozen=True, array_like=True):
     tokens_in: int = 0
     excess: int = 0
     """The tokens beyond what its bytes explain, as from a gateway that adds a prompt of its own."""
+    cached_until: float = 0.0
+    """The time until which the server's cache has the request, in seconds since the epoch."""
 
     @classmethod
-    def of(cls, parts: Sequence[RequestPart], tokens_in: int) -> "CountedRequest":
+    def of(cls, parts: Sequence[RequestPart], tokens_in: int, cached_until: float = 0.0) -> "CountedRequest":
         """Return the request that has these parts."""
-        return cls(tuple(part.digest for part in parts), tokens_in, max(0, tokens_in - _bound(parts)))
+        digests = tuple(part.digest for part in parts)
+        return cls(digests, tokens_in, max(0, tokens_in - _bound(parts)), cached_until)
 
 
 def is_count_key(key: bytes) -> bool:
@@ -81,9 +85,20 @@ class Conversation:
         by_bytes = _bound(parts) + OVERHEAD_TOKENS
         if not self._counted:
             return by_bytes, parts
-        compared = ((known, _new_parts(parts, known)) for known in reversed(self._counted))
-        closest, new = min(compared, key=lambda pair: _bound(pair[1]))
+        closest, new = self._closest(parts)
         return min(by_bytes + closest.excess, closest.tokens_in + _bound(new)), new
+
+    def size_of(self, parts: Sequence[RequestPart], now: float) -> InputSize:
+        """Return how much of a request the server has counted before."""
+        if not self._counted:
+            return InputSize(new=_bound(parts))
+        closest, new = self._closest(parts)
+        counted = min(closest.tokens_in, _bound(parts) - _bound(new) + closest.excess)
+        return InputSize(counted, _bound(new), is_cached=now < closest.cached_until)
+
+    def _closest(self, parts: Sequence[RequestPart]) -> tuple[CountedRequest, list[RequestPart]]:
+        compared = ((known, _new_parts(parts, known)) for known in reversed(self._counted))
+        return min(compared, key=lambda pair: _bound(pair[1]))
 
     def add(self, request: CountedRequest) -> None:
         """Remember a request."""

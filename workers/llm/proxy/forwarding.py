@@ -24,10 +24,11 @@ from codeconvoy.workers.llm.provider import (
 from codeconvoy.workers.llm.providers.exchange import (
     DONE,
     ReplyReader,
+    as_reply,
     documents,
     error_in,
+    note_error,
     note_refusals,
-    with_usage,
 )
 from codeconvoy.workers.llm.providers.finish_reasons import stop_for
 from codeconvoy.workers.llm.providers.http_errors import said_failure, status_failure
@@ -67,7 +68,6 @@ _USAGE = re.compile(rb'data: ?\{[^\n]*"choices": ?\[\][^\n]*\n(?:\r?\n)?')
 class _Response:
     """The part of a response that has been received."""
 
-    request: Call
     reader: ReplyReader | None
     body: list[bytes] = field(default_factory=list)
     """The redacted chunks of the body."""
@@ -127,7 +127,9 @@ class ForwardingProvider(Provider):
                 failed = await self._refused(response)
                 note_refusals(failed, added)
                 raise failed
-            received = _Response(request, reader_for(self.name, sent))
+            received = _Response(reader_for(self.name, sent))
+            if received.reader is not None and request.partial is not None:
+                received.reader.partial = request.partial
             try:
                 await self._receive(response, sent, received)
             except httpx2.TransportError:
@@ -165,9 +167,8 @@ class ForwardingProvider(Provider):
         if document is DONE:
             received.is_complete = True
         elif (error := error_in(document)) is not None:
-            failed = with_usage(
-                said_failure(self._server, error, self._key), received.request, reader, document
-            )
+            note_error(reader, document)
+            failed = said_failure(self._server, error, self._key)
             if not received.body:
                 raise failed
             received.failed = failed
@@ -212,7 +213,7 @@ class ForwardingProvider(Provider):
             reason = f"{self._server}: the server ended the stream in the middle of the reply"
             raise CallFailed(Failure.INTERRUPTED, reason)
         stop = self._stop(reader, received.is_complete)
-        return replace(partial.as_reply(self.name, request, stop, request_id), body=body)
+        return replace(as_reply(partial, self.name, request, stop, request_id), body=body)
 
     def _stop(self, reader: ReplyReader, is_complete: bool) -> Stop:
         """Return why a reply ended. An unknown reason is for the agent to judge, if the reply is complete."""

@@ -4,7 +4,7 @@ Outside of the retries, once a call: the worst case of all its attempts is held.
 call gets a lower output limit and fewer attempts (see `worst_case`). Inside of the retries, before the
 first request is sent: the call is written to the log, and the hold looked at once more. Afterwards: the
 hold is settled with what the attempts cost, and that is written too. An attempt whose outcome is not
-known counts in full.
+known is estimated (see `estimate`). While a call runs, that estimate is written, in case its worker dies.
 
 There is no budget of a process's own: without Redis or the log the task waits.
 """
@@ -14,6 +14,7 @@ import logging
 import math
 import time
 import uuid
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -28,6 +29,7 @@ from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.llm.partial_reply import PartialReply
 from codeconvoy.workers.llm.prices import Price, budget_price
 from codeconvoy.workers.llm.provider import (
     Call,
@@ -51,6 +53,7 @@ from codeconvoy.workers.llm.safeguards.budget_state import (
     reserve,
     settle,
 )
+from codeconvoy.workers.llm.safeguards.estimate import ReplySize, estimated_tokens, reported_tokens
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from codeconvoy.workers.llm.safeguards.shared_state import Cells
 from codeconvoy.workers.llm.safeguards.worst_case import (
@@ -69,6 +72,10 @@ LOOK_SECONDS = 0.1
 """Number and interval of the polls while another call reads the budget."""
 WAIT_SECONDS = 3.0
 """A call that others leave no room for looks again after this time: they may end at any moment."""
+RENEW_SECONDS = LEASE_SECONDS / 3
+RECENT_REPLIES = 32
+"""The replies of a model by which its broken ones are estimated."""
+_ESTIMATED = "the cost of replies that broke off, or had no usage, is estimated"
 _ANYTHING = Amounts(nano_usd=1, tokens=1, ms=1)
 _MAY_STILL_RUN = (408, 504, 524)
 """Statuses of a gateway that has stopped waiting for the model. Any other error status means that there was
@@ -113,6 +120,12 @@ class Held:
     epoch: str
     worst: Amounts
 
+    def as_fact(self, estimate: Amounts | None) -> CallBegun:
+        task_id, round_ = self.origin.task_id, self.origin.round
+        return CallBegun(
+            call_id=self.call_id, task_id=task_id, round=round_, worst=self.worst, estimate=estimate
+        )
+
 
 class Budgets:
     """The budgets of all jobs, for one process."""
@@ -129,7 +142,7 @@ class Budgets:
         """
         call_id = uuid.uuid4().hex
         for _ in range(LOOKS):
-            admission, state = await self._ask(origin, call_id, worst, need)
+            admission, state, spent = await self._ask(origin, call_id, worst, need)
             match admission:
                 case Admission.HELD:
                     return Held(origin, call_id, state.epoch, state.held[call_id].worst)
@@ -139,7 +152,7 @@ class Budgets:
                     raise Unavailable("budget", reason, "Wait for them", retry_within=WAIT_SECONDS)
                 case Admission.REFUSED:
                     self._metrics.budget.labels("refused").inc()
-                    raise OverBudget(_used_up(origin, state.spent, need.least if need else worst))
+                    raise OverBudget(_used_up(origin, spent, need.least if need else worst))
                 case Admission.LOST:
                     await self._read(origin.job_id)
                 case Admission.READING:
@@ -148,12 +161,12 @@ class Budgets:
 
     async def _ask(
         self, origin: Origin, call_id: str, worst: Amounts, need: Need | None
-    ) -> tuple[Admission, BudgetState]:
+    ) -> tuple[Admission, BudgetState, Amounts]:
         def change(
             state: BudgetState | None, now: float
-        ) -> tuple[BudgetState, tuple[Admission, BudgetState]]:
-            after, (admission, _, _) = reserve(state, now, origin.budget, call_id, worst, need)
-            return after, (admission, after)
+        ) -> tuple[BudgetState, tuple[Admission, BudgetState, Amounts]]:
+            after, (admission, _, spent) = reserve(state, now, origin.budget, call_id, worst, need)
+            return after, (admission, after, spent)
 
         try:
             return await self._cells.change(origin.job_id, change)
@@ -162,37 +175,36 @@ class Budgets:
             await self.end(Held(origin, call_id, "", worst), Amounts(), is_told=False)
             raise
 
-    async def begin(self, held: Held) -> None:
+    async def begin(self, held: Held, estimate: Amounts | None = None) -> None:
         """Put a call on the log, before it is made.
 
         Raises:
             Unavailable: it must not be made.
         """
         origin = held.origin
-        fact = CallBegun(call_id=held.call_id, task_id=origin.task_id, round=origin.round, worst=held.worst)
         try:
-            await self._log.say(origin.job_id, fact)
+            await self._log.say(origin.job_id, held.as_fact(estimate))
         except BusError as error:
             raise Unavailable("Kafka", str(error), "See `convoy doctor`") from error
         if not await self._cells.change(
-            origin.job_id, lambda state, now: confirm(state, now, held.call_id, held.epoch)
+            origin.job_id, lambda state, now: confirm(state, now, held.call_id, held.epoch, estimate)
         ):
             raise _unknown()
 
-    async def keep(self, held: Held) -> None:
-        """Renew a hold until this is cancelled."""
-        while True:
-            await asyncio.sleep(LEASE_SECONDS / 3)
-            with suppress(Unavailable):  # if the lease runs out, the call counts in full
-                await self._cells.change(
-                    held.origin.job_id, lambda state, now: renew(state, now, held.call_id)
-                )
+    async def renew(self, held: Held, estimate: Amounts, *, is_told: bool) -> None:
+        """Keep a hold for one more lease, and store the estimate: also on the log, if the call is there."""
+        job_id = held.origin.job_id
+        with suppress(Unavailable, BusError):  # the last estimate stays
+            await self._cells.change(job_id, lambda state, now: renew(state, now, held.call_id, estimate))
+        if is_told:
+            with suppress(Unavailable, BusError):
+                await self._log.say(job_id, held.as_fact(estimate))
 
     async def end(
         self, held: Held, spent: Amounts, *, is_told: bool, assumed: tuple[Assumed, ...] = ()
     ) -> None:
         """Settle what is held for a call. The log first (where the call `is_told` there): who reads it
-        after the cell was lost finds it. What can't be settled counts in full."""
+        after the cell was lost finds it. What can't be settled counts at its last estimate."""
         job_id = held.origin.job_id
         try:
             if is_told:
@@ -200,7 +212,7 @@ class Budgets:
             await self._cells.change(job_id, lambda state, now: settle(state, now, held.call_id, spent))
         except (Unavailable, BusError) as away:
             self._metrics.budget.labels("unsettled").inc()
-            logger.warning("a call counts in full, since what it cost can't be written: %s", away)
+            logger.warning("a call counts at its estimate, since its cost can't be written: %s", away)
 
     async def check(self, origin: Origin) -> None:
         """Raise `OverBudget` if a job's budget has nothing left. Nothing stays held."""
@@ -274,24 +286,42 @@ class BudgetMeter(Meter):
         self.is_told = False
         """Something of this call may be on the log."""
         self._has_begun = False
+        self._running: Callable[[float], Amounts] | None = None
+        """Estimates the request in flight."""
 
     @override
-    async def begin(self) -> None:
+    async def begin(self, estimate: Callable[[float], Amounts]) -> None:
         if not covers(self._held.worst, self.spent + self._attempt):
             reason = "what is held for the call does not pay for another attempt"
             raise Unavailable("budget", reason, "The task is retried", retry_within=WAIT_SECONDS)
-        if not self._has_begun:
+        self._running = estimate
+        if self._has_begun:
+            await self._budgets.renew(self._held, self._estimate(), is_told=True)
+        else:
             self.is_told = True
-            await self._budgets.begin(self._held)
+            await self._budgets.begin(self._held, self._estimate())
             self._has_begun = True
+
+    async def keep(self) -> None:
+        """Renew the hold until this is cancelled."""
+        while True:
+            await asyncio.sleep(RENEW_SECONDS)
+            await self._budgets.renew(self._held, self._estimate(), is_told=self._has_begun)
+
+    def _estimate(self) -> Amounts:
+        """Return the cost of the call if its worker dies before the next renewal."""
+        return self._with(self._running(RENEW_SECONDS)) if self._running else self.spent
+
+    def _with(self, more: Amounts) -> Amounts:
+        # A process that is slow to hear of a deadline has not called for longer.
+        both = self.spent + more
+        return msgspec.structs.replace(both, ms=min(both.ms, self._held.worst.ms))
 
     @override
     def count(self, spent: Amounts, assumption: str = "") -> None:
         if assumption and spent.nano_usd:
             self.assumed += (Assumed(nano_usd=spent.nano_usd, reason=assumption),)
-        # A process that is slow to hear of a deadline has not called for longer.
-        both = self.spent + spent
-        self.spent = msgspec.structs.replace(both, ms=min(both.ms, self._held.worst.ms))
+        self.spent, self._running = self._with(spent), None
 
 
 def _price_for(request: Call, role: Role, price: Price | None) -> Price | None:
@@ -325,7 +355,7 @@ class BudgetedProvider(Provider):
         held = await self._budgets.hold(origin, *demand_of(request, price, self._attempts))
         paid = fitted(request, price, held.worst)
         meter = BudgetMeter(self._budgets, held, worst_of(paid, price))
-        renewing = asyncio.create_task(self._budgets.keep(held))
+        renewing = asyncio.create_task(meter.keep())
         try:
             reply = await self._provider.call(replace(paid, meter=meter))
         finally:
@@ -346,6 +376,14 @@ class BudgetedProvider(Provider):
         await self._provider.close()
 
 
+def _is_free(error: BaseException, partial: PartialReply) -> bool:
+    """Return whether a request has failed before a model worked on it."""
+    if not isinstance(error, CallFailed):
+        return isinstance(error, Unavailable)
+    is_refused = bool(error.status) and error.status not in _MAY_STILL_RUN
+    return (is_refused or not error.is_sent) and partial == PartialReply()
+
+
 class MeteredProvider(Provider):
     """A provider whose replies carry their cost, and whose requests are counted by the call's meter."""
 
@@ -360,6 +398,7 @@ class MeteredProvider(Provider):
         self.name = provider.name
         self._provider, self._role, self._price, self._clock = provider, role, price, clock
         self._spent = {how: metrics.spent.labels(role.name, role.model, how) for how in ("told", "assumed")}
+        self._recent: deque[ReplySize] = deque(maxlen=RECENT_REPLIES)
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -368,30 +407,30 @@ class MeteredProvider(Provider):
         Raises:
             Unavailable: the request must not be sent.
         """
-        meter = request.meter
-        if meter is not None:
-            await meter.begin()
+        meter, partial = request.meter, PartialReply()
         price, began = _price_for(request, self._role, self._price), self._clock()
-        billed, assumption = None, "calls without a reported usage count as their worst case"
+
+        def cost(billed: Tokens | None, later: float = 0.0) -> Amounts:
+            seconds = self._clock() - began + later
+            tokens = billed or estimated_tokens(request, partial, seconds, self._recent)
+            return msgspec.structs.replace(cost_of(tokens, price), ms=math.ceil(1000 * seconds))
+
+        if meter is not None:
+            await meter.begin(lambda later: cost(None, later))
+        began, billed = self._clock(), None
         try:
-            reply = await self._provider.call(replace(request, meter=None))
+            reply = await self._provider.call(replace(request, meter=None, partial=partial))
             if not reply.usage_estimated:
-                billed, assumption = reply.tokens, ""
-        except CallFailed as failed:
-            if failed.billed is not None:
-                billed = failed.billed
-                assumption = (
-                    "the usage of replies that failed midway is estimated" * failed.is_billed_estimated
-                )
-            elif (failed.status and failed.status not in _MAY_STILL_RUN) or not failed.is_sent:
-                billed = Tokens(0, 0, 0)
+                billed = reply.tokens
+                self._recent.append(ReplySize(billed.out, self._clock() - began))
+        except BaseException as error:
+            billed = Tokens(0, 0, 0) if _is_free(error, partial) else reported_tokens(partial)
             raise
         finally:
-            spent = worst_of(request, price) if billed is None else cost_of(billed, price)
-            assumption = assumption or (price.assumption if price else "")
-            took = math.ceil(1000 * (self._clock() - began))
+            spent = cost(billed)
+            assumption = _ESTIMATED if billed is None else price.assumption if price else ""
             if meter is not None:
-                meter.count(msgspec.structs.replace(spent, ms=took), assumption)
+                meter.count(spent, assumption)
             self._spent["assumed" if assumption else "told"].inc(spent.usd)
         return replace(reply, usage=msgspec.structs.replace(reply.usage, cost_usd=spent.usd))
 

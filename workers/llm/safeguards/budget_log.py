@@ -37,8 +37,9 @@ class JobBudgetLog(BudgetLog):
     async def say(self, job_id: str, fact: CallBegun | CallEnded) -> None:
         if self._producer is None:
             self._producer = self._bus.producer(self._source)
+        repetition = (str(fact.estimate.ms),) if isinstance(fact, CallBegun) and fact.estimate else ()
         whole = JobFact(
-            fact_id=ids.derived("fact", job_id, type(fact).__name__, fact.call_id),
+            fact_id=ids.derived("fact", job_id, type(fact).__name__, fact.call_id, *repetition),
             job_id=job_id,
             timestamp=self._now(),
             source=self._source,

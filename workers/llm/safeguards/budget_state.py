@@ -7,8 +7,9 @@
 Of a budget's seconds a call holds no more than are left, and must end within them: else one call could
 need the whole budget, for its deadline is mostly that of its task.
 
-A hold is a lease, which its worker renews. An expired hold counts as spent: its process has died, and its
-cost will never be reported.
+A hold is a lease, which its worker renews with an estimate of the cost so far. If the lease ends, the worker
+has died, and its connection with it: the estimate counts as spent, and the rest is free again. A worker that
+was only slow can still renew or settle its hold.
 
 The cell may be lost at any moment. Then nothing is admitted until one of the fleet has read the job's
 log: it puts a mark into the cell first and the state in the place of its own mark later, so that a state
@@ -24,7 +25,7 @@ import msgspec
 from codeconvoy.schemas.budget import GRACE_SECONDS, Amounts, Ledger, cap_of, exceeds, total
 from codeconvoy.schemas.job_spec import Budget
 
-LEASE_SECONDS = 90.0
+LEASE_SECONDS = 45.0
 SHARES = 4
 """In addition to its need, a call gets one of this many shares of what a second, equal call would leave
 free."""
@@ -44,6 +45,8 @@ class Hold(msgspec.Struct, frozen=True, array_like=True):
     worst: Amounts
     until: float
     """Seconds of the cell's clock."""
+    estimate: Amounts | None = None
+    """What the call counts as after `until`; None: its worst case."""
 
 
 class BudgetState(msgspec.Struct, frozen=True, array_like=True):
@@ -55,6 +58,7 @@ class BudgetState(msgspec.Struct, frozen=True, array_like=True):
     """If above 0, the owner of the epoch is reading the budget, and no other process starts before this
     time."""
     spent: Amounts = Amounts()
+    """The cost of the calls that were settled."""
     held: Mapping[str, Hold] = {}
     settled: Mapping[str, Amounts] = {}
     """Calls that ended while the state was being read."""
@@ -94,19 +98,23 @@ def reserve(
         return state, (Admission.LOST, "", Amounts())
     if state.reading_until:
         return state, (Admission.READING, "", Amounts())
-    held = total(Amounts(), (hold.worst for hold in state.held.values()))
+    running = [hold.worst for hold in state.held.values() if hold.until > now]
+    lost = [hold.estimate or hold.worst for hold in state.held.values() if hold.until <= now]
+    spent = total(state.spent, lost)
+    taken = total(spent, running)
     need, admission = need or Need(worst, worst), Admission.HELD
-    usual, least = (shortened(one, state.spent, budget) for one in (need.usual, need.least))
-    if exceeds(state.spent + least, budget):
+    usual, least = (shortened(one, spent, budget) for one in (need.usual, need.least))
+    if exceeds(spent + least, budget):
         admission = Admission.REFUSED
-    elif state.held and exceeds(state.spent + held + usual, budget):
+    elif running and exceeds(taken + usual, budget):
         admission = Admission.WAIT
     else:
-        units = map(msgspec.structs.astuple, (cap_of(budget), state.spent + held, usual, worst))
+        units = map(msgspec.structs.astuple, (cap_of(budget), taken, usual, worst))
         nano_usd, tokens, ms = map(_granted, *units)
-        hold = Hold(Amounts(nano_usd=nano_usd, tokens=tokens, ms=ms), _lease_end(now, ms))
+        # Nothing is sent before `confirm`, so until then the call has cost nothing.
+        hold = Hold(Amounts(nano_usd=nano_usd, tokens=tokens, ms=ms), _lease_end(now, ms), Amounts())
         state = msgspec.structs.replace(state, held={**state.held, call_id: hold})
-    return state, (admission, state.epoch, state.spent)
+    return state, (admission, state.epoch, spent)
 
 
 def _granted(cap: int, taken: int, usual: int, worst: int) -> int:
@@ -119,12 +127,14 @@ def _lease_end(now: float, ms: int) -> float:
     return now + min(ms / 1000, LEASE_SECONDS) + GRACE_SECONDS
 
 
-def renew(state: BudgetState | None, now: float, call_id: str) -> tuple[BudgetState, None]:
+def renew(
+    state: BudgetState | None, now: float, call_id: str, estimate: Amounts | None = None
+) -> tuple[BudgetState, None]:
     """Keep the hold of a running call for one more lease."""
     state = _seen(state, now)
     if (hold := state.held.get(call_id)) is None:
         return state, None
-    renewed = Hold(hold.worst, _lease_end(now, hold.worst.ms))
+    renewed = Hold(hold.worst, _lease_end(now, hold.worst.ms), estimate)
     return msgspec.structs.replace(state, held={**state.held, call_id: renewed}), None
 
 
@@ -134,10 +144,15 @@ def shortened(worst: Amounts, spent: Amounts, budget: Budget) -> Amounts:
     return msgspec.structs.replace(worst, ms=left) if 0 < left < worst.ms else worst
 
 
-def confirm(state: BudgetState | None, now: float, call_id: str, epoch: str) -> tuple[BudgetState, bool]:
+def confirm(
+    state: BudgetState | None, now: float, call_id: str, epoch: str, estimate: Amounts | None = None
+) -> tuple[BudgetState, bool]:
     """Return whether a call that is on the log by now may be made: the state that admitted it still holds."""
     state = _seen(state, now)
-    return state, not state.reading_until and state.epoch == epoch and call_id in state.held
+    hold = state.held.get(call_id)
+    if state.reading_until or state.epoch != epoch or hold is None or hold.until <= now:
+        return state, False
+    return renew(state, now, call_id, estimate)[0], True
 
 
 def settle(state: BudgetState | None, now: float, call_id: str, spent: Amounts) -> tuple[BudgetState, None]:
@@ -179,16 +194,11 @@ def end_reading(
         if call_id in state.settled:
             spent += state.settled[call_id]
         else:
-            held[call_id] = Hold(call.worst, min(call.until / 1000, _lease_end(now, call.worst.ms)))
-    return _seen(BudgetState(epoch=epoch, spent=spent, held=held), now), True
+            until = min(call.until / 1000, _lease_end(now, call.worst.ms))
+            held[call_id] = Hold(call.worst, until, call.estimate)
+    return BudgetState(epoch=epoch, spent=spent, held=held), True
 
 
 def _seen(state: BudgetState | None, now: float) -> BudgetState:
     """Return the state as of `now`."""
-    if state is None or 0 < state.reading_until <= now:
-        return LOST
-    late = [hold.worst for hold in state.held.values() if hold.until <= now]
-    if not late:
-        return state
-    held = {name: hold for name, hold in state.held.items() if hold.until > now}
-    return msgspec.structs.replace(state, spent=total(state.spent, late), held=held)
+    return LOST if state is None or 0 < state.reading_until <= now else state

@@ -28,7 +28,7 @@ def cost_of(tokens: Tokens, price: Price | None) -> Amounts:
 def worst_of(request: Call, price: Price | None) -> Amounts:
     """Return the most that one request can cost, without its time: a token is at least one byte,
     none of the prompt is in the server's cache, and the reply is as long as it may be."""
-    into, out, money = _most_input(request), request.max_output_tokens, 0
+    into, out, money = most_input(request), request.max_output_tokens, 0
     if price is not None:
         more = request.forwarded.surcharges if request.forwarded else NO_SURCHARGES
         plain = Tokens(into, 0, out, 0, replace(more, written_1h=0))
@@ -67,7 +67,8 @@ def covers(held: Amounts, cost: Amounts) -> bool:
     return cost.nano_usd <= held.nano_usd and cost.tokens <= held.tokens
 
 
-def _most_input(request: Call) -> int:
+def most_input(request: Call) -> int:
+    """Return the most input tokens that a server can count for a request."""
     if request.forwarded is not None:
         return request.forwarded.max_tokens_in
     texts = [request.system, *(message.content for message in request.messages)]

@@ -19,7 +19,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import OwnPrice, Price, budget_price, check_prices, price_of
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Origin, Reply, Stop
-from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets, MeteredProvider
+from codeconvoy.workers.llm.safeguards.budget import RENEW_SECONDS, BudgetedProvider, Budgets, MeteredProvider
 from codeconvoy.workers.llm.safeguards.budget_state import LEASE_SECONDS, LOST, BudgetState
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
@@ -49,7 +49,7 @@ class Model:
         self.asked.append(request)
         await asyncio.sleep(self.seconds)
         said = self.script.pop(0) if self.script else Reply("done", USAGE, Stop.FINISHED)
-        if isinstance(said, CallFailed):
+        if isinstance(said, Exception):
             raise said
         return said
 
@@ -81,6 +81,8 @@ class Paid:
 
 
 WORST = worst_of(request(), PRICE)
+BROKEN = Amounts(nano_usd=56 * 1_250 + 100 * 10_000, tokens=56 + 100)
+"""The estimate of a request: a token for two bytes, and a reply that reaches its low limit."""
 
 
 # What a call costs --------------------------------------------------------------------------------
@@ -191,9 +193,10 @@ TIMEOUT = CallFailed(Failure.TIMEOUT, "no reply")
 
 
 @pytest.mark.parametrize(
-    ("script", "attempts_in_full", "told"),
+    ("script", "estimated", "told"),
     [
         ([TIMEOUT], 1, 1),
+        ([Unavailable("agent", "it has hung up", "")], 0, 0),
         ([TIMEOUT, CallFailed(Failure.SERVER, "500")], 2, 1),
         ([TIMEOUT, TIMEOUT, TIMEOUT], 3, 0),
         ([CallFailed(Failure.RATE_LIMITED, "429", status=429, retry_after=1.0)], 0, 1),
@@ -208,25 +211,25 @@ TIMEOUT = CallFailed(Failure.TIMEOUT, "no reply")
         ([Reply("guessed", USAGE, Stop.FINISHED, usage_estimated=True)], 1, 0),
     ],
 )
-def test_an_attempt_whose_outcome_is_not_known_counts_in_full(
-    script: list[CallFailed | Reply], attempts_in_full: int, told: int
+def test_an_attempt_whose_outcome_is_not_known_is_estimated(
+    script: list[CallFailed | Reply], estimated: int, told: int
 ) -> None:
     async def go() -> None:
         paid = Paid(Model(list(script)))
         try:
             await paid.call()
-        except CallFailed:
+        except (CallFailed, Unavailable):
             assert told == 0
         spent = (await paid.state()).spent
-        assert spent.nano_usd == attempts_in_full * WORST.nano_usd + told * SPENT
-        assert spent.tokens == attempts_in_full * WORST.tokens + told * 100
+        assert spent.nano_usd == estimated * BROKEN.nano_usd + told * SPENT
+        assert spent.tokens == estimated * BROKEN.tokens + told * 100
         assert spent.ms == pytest.approx(1_000 * len(paid.model.asked), abs=len(paid.model.asked))
         assert paid.log.ledgers["job"].total == spent
 
     virtually(go)
 
 
-def test_a_call_that_is_cancelled_counts_in_full() -> None:
+def test_a_call_that_is_cancelled_is_estimated() -> None:
     async def go() -> None:
         paid = Paid(Model(seconds=30.0))
         calling = asyncio.create_task(paid.call())
@@ -235,7 +238,7 @@ def test_a_call_that_is_cancelled_counts_in_full() -> None:
         with pytest.raises(asyncio.CancelledError):
             await calling
         spent = (await paid.state()).spent
-        assert (spent.nano_usd, spent.tokens) == (WORST.nano_usd, WORST.tokens)
+        assert (spent.nano_usd, spent.tokens) == (BROKEN.nano_usd, BROKEN.tokens)
         assert 4_000 < spent.ms < 5_000
         assert paid.log.ledgers["job"].total == spent
 
@@ -305,9 +308,9 @@ def test_what_others_hold_is_waited_for_and_what_is_spent_is_not() -> None:
             await paid.call(caps)
         await first
         await paid.call(caps)
-        paid.model.script = [TIMEOUT] * 3
-        with pytest.raises(CallFailed):
-            await paid.call(caps)
+        costly = msgspec.structs.replace(USAGE, tokens_in=ATTEMPTS * WORST.tokens - USAGE.tokens_out)
+        paid.model.script = [Reply("done", costly, Stop.FINISHED)]
+        await paid.call(caps)
         with pytest.raises(OverBudget, match=r"used up: .* tokens spent, and the next call may cost up to"):
             await paid.call(caps)
         with pytest.raises(OverBudget, match=r"too small: 0 of 9 tokens .* up to [\d,]+ tokens\. Raise it"):
@@ -351,13 +354,59 @@ def test_the_rest_of_a_budget_pays_for_one_attempt_with_a_shorter_reply() -> Non
     virtually(go)
 
 
-def test_a_long_call_keeps_its_hold_and_a_dead_one_does_not() -> None:
+@pytest.mark.parametrize("is_redis_lost", [False, True])
+@pytest.mark.parametrize("seconds", [1, 100])
+def test_a_call_counts_by_the_time_that_it_ran_if_its_worker_dies(seconds: int, is_redis_lost: bool) -> None:
     async def go() -> None:
-        paid = Paid(Model(seconds=10 * LEASE_SECONDS))
-        await paid.budgets.hold(Origin("w", "job", "dead", 1, RICH), Amounts(nano_usd=7, ms=3_600_000))
-        await paid.call(deadline=3_600.0)
-        state = await paid.state()
-        assert (state.held, state.spent.nano_usd) == ({}, SPENT + 7)
+        paid, caps = Paid(Model(seconds=3_600)), Budget(usd=2.0)
+        long = replace(request(deadline=3_600), max_output_tokens=50_000)
+        calling = asyncio.create_task(
+            paid.provider.call(replace(long, origin=Origin("w", "job", "t", 1, caps)))
+        )
+        await asyncio.sleep(seconds)
+        survivor = Paid(Model(), log=Log(dict(paid.log.ledgers)))
+        if not is_redis_lost:
+            survivor.cells._values.update(paid.cells._values)
+        calling.cancel()  # what it writes from here on reaches nobody
+        booked = survivor.log.ledgers["job"].total.usd
+        assert 150 * seconds * 10e-6 < booked < 200 * (seconds + RENEW_SECONDS) * 10e-6
+
+        origin, rest = (
+            Origin("w", "job", "next", 1, caps),
+            Amounts(nano_usd=int((2 - booked) * 1e9) - 1, ms=1),
+        )
+        with pytest.raises(Unavailable, match="in flight"):
+            await survivor.budgets.hold(origin, rest)
+        await asyncio.sleep(LEASE_SECONDS + budget.GRACE_SECONDS + 1)
+        with pytest.raises(OverBudget):
+            await survivor.budgets.hold(origin, rest + Amounts(nano_usd=10))
+        await survivor.budgets.hold(origin, rest)
+
+    virtually(go)
+
+
+def test_a_long_call_keeps_its_hold() -> None:
+    async def go() -> None:
+        paid, caps = Paid(Model(seconds=10 * LEASE_SECONDS)), cap_for(1.3)
+        calling = asyncio.create_task(paid.call(caps, deadline=3_600.0))
+        await asyncio.sleep(9 * LEASE_SECONDS)
+        with pytest.raises(Unavailable, match="in flight"):
+            await paid.call(caps)
+        await calling
+        assert (await paid.state()).spent.nano_usd == paid.log.ledgers["job"].total.nano_usd == SPENT
+
+    virtually(go)
+
+
+def test_a_worker_that_was_taken_for_dead_still_books_the_real_cost() -> None:
+    async def go() -> None:
+        paid = Paid(Model())
+        held = await paid.budgets.hold(Origin("w", "job", "slow", 1, RICH), Amounts(nano_usd=900, ms=1_000))
+        await paid.budgets.begin(held, Amounts(nano_usd=7))
+        await asyncio.sleep(10 * LEASE_SECONDS)
+        await paid.call()
+        await paid.budgets.end(held, Amounts(nano_usd=500), is_told=True)
+        assert (await paid.state()).spent.nano_usd == paid.log.ledgers["job"].total.nano_usd == SPENT + 500
 
     virtually(go)
 
@@ -413,7 +462,7 @@ def test_a_call_whose_budget_was_lost_before_it_was_sent_is_not_sent() -> None:
     virtually(go)
 
 
-def test_what_can_not_be_written_afterwards_counts_in_full_and_the_reply_is_kept() -> None:
+def test_what_can_not_be_written_afterwards_is_estimated_and_the_reply_is_kept() -> None:
     async def go() -> None:
         paid = Paid(Model())
 
@@ -427,7 +476,6 @@ def test_what_can_not_be_written_afterwards_counts_in_full_and_the_reply_is_kept
         await asyncio.sleep(60 + budget.GRACE_SECONDS + 1)
         paid.log.away = lambda: None
         await paid.call()
-        worst = Amounts(nano_usd=ATTEMPTS * WORST.nano_usd, tokens=ATTEMPTS * WORST.tokens, ms=60_000)
-        assert (await paid.state()).spent == worst + Amounts(nano_usd=SPENT, tokens=100, ms=1_000)
+        assert paid.log.ledgers["job"].total.nano_usd == BROKEN.nano_usd + SPENT
 
     virtually(go)

@@ -11,6 +11,7 @@ from contextlib import suppress
 import httpx2
 import pytest
 
+from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_facts import CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Failure
@@ -145,6 +146,7 @@ def test_an_empty_account_ends_the_agent_after_one_request(place, api, error):
 
 @pytest.mark.parametrize(("api", "sent"), [("messages", 1), ("messages", 4), ("responses", 1), ("chat", 2)])
 def test_a_broken_stream_costs_about_as_much_as_a_whole_one(place, api, sent):
+    place.budget = Budget(usd=100)
     turns = [{"role": "user", "content": "word " * 80_000}]
     said = Said("done", usage=(100_000, 99_000, 1_000))
     place.server.script.extend((said, stream(api, *events(api, said)[:sent])))
@@ -296,6 +298,67 @@ def test_a_reply_that_was_cut_off_gets_more_room_next_time(place):
     run(place, test)
     first, second = map(limit_of, place.server.asked)
     assert second > 1.9 * first and booked(place)[0] <= 1e6
+
+
+def without_limit(place, api, times=1, stream=True):
+    """Ask as Codex does: without an output limit, and again after a broken stream."""
+    responses = []
+
+    async def test():
+        async with place.client(api) as client:
+            body = client.body(model=MODELS[api], stream=stream)
+            del body[LIMITS[api]]
+            for _ in range(times):
+                with suppress(httpx2.RemoteProtocolError):
+                    responses.append(await client.http.post(client.path(), json=body))
+                    break
+            responses.append(client.calls)
+
+    run(place, test)
+    return responses
+
+
+def needing(tokens):
+    def model(asked):
+        if limit_of(asked) < tokens:
+            return Said("half", "truncated", (100, 0, limit_of(asked)))
+        return Said("done", usage=(100, 0, tokens))
+
+    return model
+
+
+@pytest.mark.parametrize("stream", [True, False])
+@pytest.mark.parametrize("api", ["responses", "chat"])
+@pytest.mark.parametrize(("usd", "requests"), [(20, 1), (5, 2)])
+def test_an_agent_without_a_limit_never_sees_a_reply_that_the_budget_has_cut(
+    place, api, stream, usd, requests
+):
+    place.budget, place.server.model = Budget(usd=usd), needing(40_000)
+    response, calls = without_limit(place, api, times=2, stream=stream)
+    assert "half" not in response.text and response.status_code == 200
+    assert (len(place.server.asked), calls.cut_by, calls.failure) == (requests, "", None)
+
+
+def test_a_reply_that_the_whole_budget_cannot_pay_for_ends_the_agent_by_the_budget(place):
+    place.budget, place.server.model = Budget(usd=1), needing(40_000)
+    _, calls = without_limit(place, "responses", times=4)
+    assert isinstance(calls.failure, OverBudget) and booked(place)[0] <= 1e6
+
+
+def test_a_reply_that_the_roles_limit_has_cut_names_that_option(place):
+    place.options, place.server.model = {"max_output_tokens": "500"}, needing(40_000)
+    _, calls = without_limit(place, "responses")
+    assert (
+        calls.cut_by
+        == "codeconvoy cut a reply off at 500 tokens. Raise the option max_output_tokens of role r"
+    )
+
+
+def test_an_added_limit_is_lowered_until_the_server_takes_it(place):
+    too_high = status(400, message="max_output_tokens is too large: at most 16384", param="max_output_tokens")
+    place.server.model = lambda asked: too_high if limit_of(asked) > 16_384 else "done"
+    response, _ = without_limit(place, "responses")
+    assert response.status_code == 200 and limit_of(place.server.asked[-1]) == 16_000
 
 
 def test_another_worker_knows_the_size_of_a_conversation(place):

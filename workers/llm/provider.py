@@ -126,6 +126,8 @@ class Forwarded:
     hides_usage: bool = False
     """The usage is asked for, which the program has not done: so it does not get it."""
     input_size: InputSize = field(default_factory=InputSize)
+    full_output: int = 0
+    """If the program has set no limit, the one that it gets from a budget with money to spare."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +189,8 @@ class Reply:
     body: bytes = b""
     """The response as the server sent it, if the request was forwarded."""
     surcharges: Surcharges = NO_SURCHARGES
+    is_withheld: bool = False
+    """The budget's output limit has cut the reply off, and the program has not got its end."""
 
     @property
     def tokens(self) -> Tokens:

@@ -115,7 +115,8 @@ class AgentRun:
         while failed_turns < MAX_TURNS:
             ended = await self._run_turn(description, message, news)
             if failure := failure_of(preset, ended):
-                raise failure
+                cut = self.calls.cut_by
+                raise AgentError(f"{cut}. {failure.reason}", retryable=True) if cut else failure
             verdict = await retry_with_room(partial(judge, ended), self.folders)
             if not isinstance(verdict, Objection):
                 return verdict

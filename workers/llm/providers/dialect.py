@@ -74,6 +74,7 @@ _OF_VALUE = re.compile(
     re.IGNORECASE,
 )
 """A limit that is too high is not a limit that is not known."""
+_OUTPUT_LIMIT = re.compile(r"max_?(output_?|completion_?)?tokens|in the (completion|output)\b", re.IGNORECASE)
 _ALTERNATIVES = re.compile(
     r"\b(use|try|expected|allowed|permitted|valid|known|supported)\b[^.]*(\binstead\b|\bone of\b|:)",
     re.IGNORECASE,
@@ -101,7 +102,7 @@ def refusals(error: object, used: Collection[str]) -> frozenset[str]:
 def is_limit_too_high(error: object) -> bool:
     """Return whether a server knows the output limit, and takes only a lower one."""
     text = explained(error)
-    return any(limit in text for limit in LIMITS) and bool(_OF_VALUE.search(text))
+    return bool(_OUTPUT_LIMIT.search(text)) and bool(_OF_VALUE.search(text))
 
 
 def explained(error: object) -> str:

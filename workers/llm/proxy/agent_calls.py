@@ -18,8 +18,9 @@ from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.clouds.cloud import Platform
 from codeconvoy.workers.llm.clouds.routes import from_cloud
-from codeconvoy.workers.llm.provider import Call, Forwarded, Origin, Reply, server_of
+from codeconvoy.workers.llm.provider import Call, CallFailed, Forwarded, Origin, Reply, Stop, server_of
 from codeconvoy.workers.llm.providers.context_window import context_window
+from codeconvoy.workers.llm.providers.dialect import is_limit_too_high
 from codeconvoy.workers.llm.providers.usage_limits import reported_limit_seconds
 from codeconvoy.workers.llm.proxy.conversation import (
     Conversation,
@@ -39,13 +40,14 @@ from codeconvoy.workers.llm.proxy.refusals import invalid, is_final, not_found, 
 from codeconvoy.workers.llm.proxy.request_body import thinking_budget
 from codeconvoy.workers.llm.proxy.server_tools import may_grow, web_tools
 from codeconvoy.workers.llm.proxy.waits import WAIT_SECONDS, Report, Waits
+from codeconvoy.workers.llm.safeguards.worst_case import LEAST_OUTPUT_TOKENS
 from codeconvoy.workers.llm.usage import Surcharges, percent_of, total
 
 if TYPE_CHECKING:
     from aiohttp import web
 
-MAX_OUTPUT_TOKENS = 32_000
-"""Output limit for a request that names none, if its job has a budget."""
+MAX_OUTPUT_TOKENS = 128_000
+"""Output limit for a request that names none, under a budget: the most that OpenAI's models write."""
 UNKNOWN_WINDOW = 1_000_000
 """The context window, in tokens, that is assumed for an unknown model."""
 USUAL_OUTPUT_TOKENS = 8_192
@@ -84,6 +86,10 @@ class AgentCalls:
         patience = float(models.role.options.get("wait_seconds", WAIT_SECONDS))
         self._waits = Waits(server_of(models.role), patience)
         self._last_output = 0
+        self._ceilings: dict[str, int] = {}
+        """The output limits for the models whose server has refused `MAX_OUTPUT_TOKENS`."""
+        self.cut_by = ""
+        """Names the limit of ours that has cut the latest reply off; empty if none has."""
         self._conversation, self._identities = Conversation(), Identities()
         self._delivered: Counter[str] = Counter()
         """Replies that the agent has got, by request: if it asks the same again it wants another one."""
@@ -172,7 +178,7 @@ class AgentCalls:
             if on_web and not self._models.has_internet:
                 reason = f"{on_web} is not available: the role's option internet is false"
                 return receiver.refuse(invalid(api, reason))
-            reply = await self._call(asked, receiver)
+            reply = await self._whole_reply(asked, receiver)
         except BadInput as bad:
             return receiver.refuse(not_found(api, str(bad)))
         except (AgentError, Unavailable) as error:
@@ -193,7 +199,40 @@ class AgentCalls:
             target, body = from_cloud(self._models.platform, http.raw_path, body)
         return read_request(self._models.role.provider, http.method, target, dict(http.headers), body)
 
-    async def _call(self, asked: ProxyRequest, receiver: HttpReceiver) -> Reply:
+    async def _whole_reply(self, asked: ProxyRequest, receiver: HttpReceiver) -> Reply:
+        """Make calls until the output limit that the budget adds is neither too high nor too low."""
+        model = asked.model or self._models.role.model
+        while True:
+            ceiling = self._ceilings.get(model, MAX_OUTPUT_TOKENS)
+            try:
+                reply = await self._call(asked, receiver, ceiling)
+            except CallFailed as failed:
+                is_ours = not (asked.limits or self._roles_limit) and has_cap(self._origin.budget)
+                can_lower = is_ours and ceiling > LEAST_OUTPUT_TOKENS and not receiver.has_begun
+                if not (can_lower and is_limit_too_high(failed.body)):
+                    raise
+                self._ceilings[model] = ceiling // 2
+                continue
+            if not reply.is_withheld:
+                return reply
+            if receiver.has_begun or receiver.is_gone():
+                raise Unavailable("budget", self.cut_by, "Ask again, and it gets more room")
+
+    @property
+    def _roles_limit(self) -> int:
+        return int(self._models.role.options.get("max_output_tokens", 0))
+
+    def _describe_cut(self, reply: Reply, own_limit: int | None) -> str:
+        tokens = reply.usage.tokens_out
+        is_cut = reply.stop is Stop.TRUNCATED or reply.is_withheld
+        if not is_cut or (own_limit is not None and tokens >= own_limit):
+            return ""
+        cut = f"codeconvoy cut a reply off at {tokens:,} tokens"
+        if 0 < self._roles_limit <= tokens:
+            return f"{cut}. Raise the option max_output_tokens of role {self._models.role.name}"
+        return f"{cut}, the limit that it had set for the budget" if has_cap(self._origin.budget) else ""
+
+    async def _call(self, asked: ProxyRequest, receiver: HttpReceiver, ceiling: int) -> Reply:
         """Make a call, or wait until one can be made."""
         model, parts = asked.model or self._models.role.model, parts_of(asked.document)
         provider = self._models.provider_of(model)
@@ -203,9 +242,8 @@ class AgentCalls:
         asked_at = time.time()
         identity = self._identities.of(asked.target, asked.document, parts)
         origin, number = self._origin, self._delivered[identity]
-        own_limit = max(asked.limits.values(), default=None)
-        roles_limit = int(self._models.role.options.get("max_output_tokens", 0))
-        limit = min(filter(None, (own_limit, roles_limit)), default=MAX_OUTPUT_TOKENS)
+        own_limit, roles_limit = max(asked.limits.values(), default=None), self._roles_limit
+        limit = min(filter(None, (own_limit, roles_limit)), default=ceiling)
         forwarded = Forwarded(
             method=asked.method,
             target=asked.target,
@@ -221,6 +259,7 @@ class AgentCalls:
             needed_output=max(
                 USUAL_OUTPUT_TOKENS, GROWTH * self._last_output, thinking_budget(asked.document) + 1
             ),
+            full_output=limit if own_limit is None else 0,
             surcharges=_most_surcharges(asked, bound),
             hides_usage=asked.lacks_usage,
             receiver=receiver,
@@ -236,10 +275,14 @@ class AgentCalls:
             forwarded=forwarded,
         )
         reply = await self._waits.call(provider, call, receiver)
-        self._delivered[identity] += not receiver.is_gone()
+        self._delivered[identity] += reply.is_withheld or not receiver.is_gone()
+        if not asked.is_free:
+            self.cut_by = self._describe_cut(reply, own_limit)
         self.has_new_reply = self.has_new_reply or not reply.recorded
         self.spent = total([*([self.spent] if self.spent else []), reply.usage])
-        if not reply.usage_estimated:
+        if reply.usage_estimated:
+            self._last_output = limit if reply.is_withheld else self._last_output
+        else:
             self._last_output = reply.usage.tokens_out
             has_cache = bool(reply.usage.tokens_cached or reply.tokens_written) and not reply.recorded
             counted = CountedRequest.of(parts, reply.usage.tokens_in, (asked_at + CACHE_SECONDS) * has_cache)

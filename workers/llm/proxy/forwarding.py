@@ -1,6 +1,8 @@
 """Sends an agent's request to the model's server with the real key, and passes the response on as it comes.
 
-A response whose first event is an error is not passed on, so that the request can be tried again.
+A response whose first event is an error is not passed on, so that the request can be tried again. Nor is
+the end of a reply that the budget has cut off, if the agent has set no limit: Codex would fail its turn,
+whereas every agent asks again after a broken stream.
 """
 
 import re
@@ -74,6 +76,17 @@ class _Response:
     is_complete: bool = False
     failed: CallFailed | None = None
     """An error that came after other events."""
+    may_be_cut: bool = False
+    """The budget has set a low output limit, which the agent does not expect."""
+
+    @property
+    def is_withheld(self) -> bool:
+        if not self.may_be_cut or self.reader is None or not self.reader.partial.finish_reason:
+            return False
+        try:
+            return stop_for(self.reader.finish, self.reader.partial.finish_reason, "") is Stop.TRUNCATED
+        except CallFailed:
+            return False
 
 
 class ForwardingProvider(Provider):
@@ -127,7 +140,8 @@ class ForwardingProvider(Provider):
                 failed = await self._refused(response)
                 note_refusals(failed, added)
                 raise failed
-            received = _Response(reader_for(self.name, sent))
+            may_be_cut = request.max_output_tokens < sent.full_output
+            received = _Response(reader_for(self.name, sent), may_be_cut=may_be_cut)
             if received.reader is not None and request.partial is not None:
                 received.reader.partial = request.partial
             try:
@@ -136,7 +150,8 @@ class ForwardingProvider(Provider):
                 # After an error event it does not matter how the connection ends.
                 if received.failed is None:
                     raise
-            await sent.receiver.end()
+            if not received.is_withheld:
+                await sent.receiver.end()
             if received.failed is not None:
                 raise received.failed
             return self._reply(request, response, received)
@@ -186,6 +201,8 @@ class ForwardingProvider(Provider):
         }
 
         async def passed(content: bytes) -> None:
+            if received.is_withheld:
+                return
             if not received.body:
                 await sent.receiver.begin(response.status_code, headers)
             if sent.hides_usage:
@@ -213,7 +230,8 @@ class ForwardingProvider(Provider):
             reason = f"{self._server}: the server ended the stream in the middle of the reply"
             raise CallFailed(Failure.INTERRUPTED, reason)
         stop = self._stop(reader, received.is_complete)
-        return replace(as_reply(partial, self.name, request, stop, request_id), body=body)
+        reply = as_reply(partial, self.name, request, stop, request_id)
+        return replace(reply, body=body, is_withheld=received.is_withheld)
 
     def _stop(self, reader: ReplyReader, is_complete: bool) -> Stop:
         """Return why a reply ended. An unknown reason is for the agent to judge, if the reply is complete."""

@@ -65,6 +65,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """Pauses move the job's deadlines. False in records from before that rule."""
     may_check_fresh: bool = False
     """The spec's `fresh_check` applies. False in records from before that setting."""
+    paces_goals: bool = False
+    """The budget limits how many goals work at once. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.needs import unmet_needs
+from codeconvoy.schemas.job.parallel import waits_for_money
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import task_for_worker
 from codeconvoy.schemas.job.voting import awaits_vote
@@ -41,6 +42,7 @@ class WaitCause(Enum):
 
     NEEDS = auto()
     FREE_AGENT = auto()
+    MONEY = auto()
     WORKER = auto()
     OUTAGE = auto()
     """The end of a failure that its worker has reported, and is retrying."""
@@ -112,6 +114,8 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
         return Wait(WaitCause.GATE, place, Phase.GATE)
     if state.waits_for_needs:
         return Wait(WaitCause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
+    if waits_for_money(job, state):
+        return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is kept for the goals that run")
     if awaits_vote(state):
         return Wait(WaitCause.VOTE, "the vote is split", Phase.PERSON)
     if state.status is TaskStatus.DISPATCHED:

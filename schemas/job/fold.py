@@ -21,7 +21,7 @@ from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, o
 from codeconvoy.schemas.job.ends import end_if_over, give_up, on_close_answered
 from codeconvoy.schemas.job.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
-from codeconvoy.schemas.job.parallel import limit_agents
+from codeconvoy.schemas.job.parallel import count_goal_cost, limit_agents
 from codeconvoy.schemas.job.pauses import note_running, on_paused
 from codeconvoy.schemas.job.plan import on_submitted
 from codeconvoy.schemas.job.prepare_runs import on_preparing
@@ -147,7 +147,7 @@ def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:
         step.change(ledger=begun)
         if fact.call_id not in ledger.open:
             stop_if_over_limit(step, fact.task_id, fact.round)
-    else:
-        if (call := ledger.open.get(fact.call_id)) is not None:
-            count_call(step, call.task_id, fact.spent)
+    elif (call := ledger.open.get(fact.call_id)) is not None:
         step.change(ledger=budget.ended(ledger, fact.call_id, fact.spent, fact.assumed))
+        count_call(step, call.task_id, fact.spent)
+        count_goal_cost(step, call.task_id, fact.spent)

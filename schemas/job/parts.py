@@ -3,6 +3,7 @@
 Each part names the module with its rules, which can't define it because they import the whole state.
 """
 
+from collections.abc import Mapping
 from typing import Any, Self
 
 import msgspec
@@ -39,6 +40,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """The job gets heartbeats, and pauses move its deadlines."""
     has_fresh_check: bool = False
     """The job succeeds only after `prepare` and the check have passed from scratch."""
+    paces_goals: bool = False
+    """Only as many goals work at once as the budget is likely to pay for."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):
@@ -51,6 +54,16 @@ class SubmissionState(Part, frozen=True, kw_only=True):
     """The reason why the job could not begin."""
 
 
+class GoalCosts(Part, frozen=True, kw_only=True):
+    """What the goals of a job have cost, in billionths of a dollar. The rules are in `pacing`."""
+
+    open: Mapping[str, int] = {}
+    """The cost of each goal that has started and not ended, by the id of its unit."""
+    ended: int = 0
+    ended_nano_usd: int = 0
+    """The number of goals that have ended, and their cost together."""
+
+
 class AgentSlots(Part, frozen=True, kw_only=True):
     """The use of agents by a job that limits their number. The rules are in `parallel`."""
 
@@ -58,6 +71,11 @@ class AgentSlots(Part, frozen=True, kw_only=True):
     """The ids of the tasks that occupy an agent."""
     queue: tuple[str, ...] = ()
     """The ids of the tasks that wait for an agent, in order."""
+    costs: GoalCosts = GoalCosts()
+    lacks_money: bool = False
+    """The goals in the queue wait for money, not for an agent."""
+    pausing: tuple[str, ...] = ()
+    """The ids of the tasks whose rounds are being voided for lack of money."""
 
 
 class GateUse(Part, frozen=True, kw_only=True):

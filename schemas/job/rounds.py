@@ -12,6 +12,7 @@ from codeconvoy.schemas.job.earlier_votes import after_round
 from codeconvoy.schemas.job.ends import end_by_budget
 from codeconvoy.schemas.job.escalation import can_escalate, escalate
 from codeconvoy.schemas.job.gate import check_feedback, conflict_advice
+from codeconvoy.schemas.job.parallel import is_paused, queue_paused
 from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight
 from codeconvoy.schemas.job.preflight import is_preflight
 from codeconvoy.schemas.job.replies import refuse
@@ -74,6 +75,8 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         state = with_cost_stop(step, state)
     if state.is_stopped and (not has_landed or isinstance(fact.result, Asked)):
         end_stopped(step, state)
+    elif is_paused(step, state, answer):
+        queue_paused(step, state)
     elif has_landed and isinstance(fact.result, Asked) and kind_of(state.task.work).takes_messages:
         on_asked(step, state, fact.result)
     elif has_landed:

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of, short_goal, subject_of
-from codeconvoy.orchestrator.views.waiting import describe_activity, trouble_of
+from codeconvoy.orchestrator.views.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.preflight import is_preflight
@@ -56,6 +56,9 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     is_recounted = after.campaign.curve[-1:] != (before.campaign.curve[-1:] if before else ())
     if is_recounted and (campaign := view.campaign) is not None:
         yield ", ".join((count_line(campaign), *outlook(campaign)))
+    if after.slots.lacks_money and not (before and before.slots.lacks_money):
+        agents = counted(len(after.slots.working), "agent")
+        yield f"the budget may not pay for all goals, so it starts only {agents} at a time for now"
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
             yield f"assumed: {short_line(reason)}"
@@ -78,7 +81,8 @@ def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
 def _milestone(goal: GoalView) -> str:
     """Return a text that changes if a goal's line is worth printing again. Empty: it is not worth a line."""
     if goal.state is GoalState.WAITING:
-        return goal.reason if goal.authors and goal.authors[0].state.waits_for_needs else ""
+        wait = goal.authors[0].wait if goal.authors else None
+        return goal.reason if wait and wait.cause in (WaitCause.NEEDS, WaitCause.MONEY) else ""
     if goal.state is GoalState.WORKING and not any(task.wait for task in goal.authors):
         return f"{_files_edited(goal)} edited"
     return cause_of(goal.reason)

@@ -1,0 +1,133 @@
+"""How a budget starts and pauses goals, in the job's fold."""
+
+from random import Random
+
+import pytest
+
+from codeconvoy.orchestrator.views.waiting import WaitCause, wait_of
+from codeconvoy.schemas.budget import NANO, Amounts
+from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import Budget, TaskSpec
+from codeconvoy.schemas.results import Worked
+from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.seeds import seeds
+
+DISTRIBUTIONS = {
+    "equal": lambda rng: 1,
+    "uniform": lambda rng: rng.uniform(0.5, 1.5),
+    "long tail": lambda rng: rng.lognormvariate(-0.32, 0.8),
+}
+"""The cost of a goal, as a multiple of the mean."""
+
+
+def started(goals, usd, parallel=30, paces_goals=True, **fields):
+    tasks = tuple(TaskSpec(role="generator", goal=str(number)) for number in range(goals))
+    job = spec(
+        files=(), tasks=tasks, pipeline=EDITS_ONLY, budget=Budget(usd=usd), parallel=parallel, **fields
+    )
+    world = JobWorld()
+    world.say(JobSubmitted(spec=job, paces_goals=paces_goals))
+    world.imports()
+    return world
+
+
+def goals_with(world, status):
+    return [state for state in world.state.tasks.values() if state.unit and state.status is status]
+
+
+def working(world):
+    return [state.task for state in goals_with(world, TaskStatus.DISPATCHED)]
+
+
+def spend(world, task, usd):
+    call_id, cost = f"call {len(world.log)}", Amounts(nano_usd=round(usd * NANO))
+    world.say(CallBegun(call_id=call_id, task_id=task.task_id, round=task.round, worst=cost))
+    world.say(CallEnded(call_id=call_id, spent=cost))
+
+
+def finish(world, task):
+    world.answer(task, result=Worked(), changed=(f"{task.goal}.py",))
+
+
+def simulate(costs, usd, parallel, rng):
+    """Run goals of these costs until the budget ends. Return how many are done, and whether any waited."""
+    world, left, has_waited = started(len(costs), usd, parallel), list(costs), False
+    while tasks := working(world):
+        has_waited |= world.state.slots.lacks_money
+        task = rng.choice(tasks)
+        goal = int(task.goal)
+        cost = min(left[goal], usd / 150)
+        if world.state.ledger.spent.usd + cost > usd:
+            break
+        spend(world, task, cost)
+        left[goal] -= cost
+        if not left[goal]:
+            finish(world, task)
+        for paused in goals_with(world, TaskStatus.VOIDED):
+            number = int(paused.task.goal)
+            left[number] += 0.05 + 0.1 * (costs[number] - left[number])  # a cut call, and a cold cache
+            world.void(paused.task, is_retryable=True)
+    return len(goals_with(world, TaskStatus.DONE)), has_waited
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("distribution", DISTRIBUTIONS)
+@pytest.mark.parametrize(("mean", "usd"), [(0.5, 6), (1.7, 20), (4, 20), (3, 65), (8, 100)])
+def test_thirty_goals_at_once_finish_four_fifths_of_what_they_finish_one_by_one(distribution, mean, usd):
+    at_once = one_by_one = 0
+    for seed in seeds(3):
+        rng = Random(seed)
+        costs = [mean * DISTRIBUTIONS[distribution](rng) for _ in range(30)]
+        at_once += simulate(costs, usd, 30, rng)[0]
+        one_by_one += sum(sum(costs[: number + 1]) <= usd for number in range(30))
+    assert at_once >= 0.8 * one_by_one > 0
+
+
+@pytest.mark.parametrize(("goals", "cost", "usd"), [(5, 1.7, 20), (10, 0.5, 20), (30, 1.7, 200)])
+def test_a_job_with_ample_money_never_waits(goals, cost, usd):
+    assert simulate([cost] * goals, usd, 30, Random(0)) == (goals, False)
+
+
+@pytest.mark.parametrize("parallel", [0, 30])
+def test_goals_wait_for_money_until_one_shows_that_they_are_cheap(parallel):
+    world = started(30, 20, parallel)
+    first, *others = working(world)
+    waits = {wait_of(world.state, state).cause for state in goals_with(world, TaskStatus.WAITING)}
+    assert (len(others), waits) == (2, {WaitCause.MONEY})
+    spend(world, first, 0.1)
+    finish(world, first)
+    assert len(working(world)) == 29
+
+
+def test_a_goal_that_waits_for_an_agent_does_not_wait_for_money():
+    world = started(30, 20, parallel=2)
+    assert wait_of(world.state, goals_with(world, TaskStatus.WAITING)[0]).cause is WaitCause.FREE_AGENT
+
+
+def test_an_old_log_starts_all_goals():
+    assert len(working(started(30, 20, paces_goals=False))) == 30
+
+
+def test_the_goal_that_is_furthest_along_goes_on_and_a_paused_one_loses_no_round():
+    world = started(3, 10, max_rounds=1)
+    behind, middle, ahead = working(world)
+    for task, usd in ((behind, 0.2), (middle, 0.5), (ahead, 3)):
+        spend(world, task, usd)
+    world.answer_voids()
+    assert working(world) == [ahead]
+    finish(world, ahead)
+    for expected in (middle, behind):
+        resumed, *_ = working(world)
+        assert (resumed.task_id, resumed.round, resumed.feedback) == (expected.task_id, 2, ())
+        finish(world, resumed)
+    world.ends(JobStatus.SUCCEEDED)
+
+
+def test_goals_that_never_started_end_with_the_budget():
+    world = started(8, 2)
+    [only] = working(world)
+    world.void(only, "the budget is used up", is_over_budget=True)
+    world.answer_voids()
+    world.ends(JobStatus.BUDGET_EXHAUSTED)
+    assert [task.goal for task in world.queue if task.goal.isdigit()] == ["0"]

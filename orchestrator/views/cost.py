@@ -17,9 +17,9 @@ def budget_line(job: JobState) -> str:
     if assumed := sum(ledger.assumed.values()):
         parts.append(f"{dollars(assumed / NANO)} of it assumed")
     if ledger.open:
-        held = (ledger.total.nano_usd - ledger.spent.nano_usd) / NANO
-        amount = dollars(held) if held else "more"
-        parts.append(f"{amount} held for {counted(len(ledger.open), 'unfinished call')}")
+        open_usd = (ledger.total.nano_usd - ledger.spent.nano_usd) / NANO
+        amount = dollars(open_usd) if open_usd else "more"
+        parts.append(f"{amount} assumed for {counted(len(ledger.open), 'unfinished call')}")
     return ", ".join(parts)
 
 

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.budget import Amounts, cap_of
-from codeconvoy.schemas.job.pacing import affordable_goals
+from codeconvoy.schemas.job.pacing import FEW_GOALS, affordable_goals
 from codeconvoy.schemas.job.parts import GoalCosts
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
@@ -39,16 +39,20 @@ def limit_agents(step: Step) -> None:
         for task_id in queue:
             step.abandon(task_id)
         queue = []
-    queue = [task_id for task_id in queue if step.tasks[task_id].status is TaskStatus.WAITING]
-    unpaid = _pace(step, working, queue) if is_paced and step.job.ends_as is None else frozenset()
     free = max(0, parallel - len(working)) if parallel else len(queue)
-    starting = [task_id for task_id in queue if task_id not in unpaid][:free]
+    # Only the head of the queue is looked at, so that a fact costs no more in a large job.
+    head: list[str] = []
+    while queue and len(head) < free + is_paced * FEW_GOALS:
+        if step.tasks[task_id := queue.pop(0)].status is TaskStatus.WAITING:
+            head.append(task_id)
+    unpaid = _pace(step, working, head) if is_paced and step.job.ends_as is None else frozenset()
+    starting = [task_id for task_id in head if task_id not in unpaid][:free]
     for task_id in starting:
         step.resume(step.tasks[task_id])
         if is_paced:
             _add_cost(step, step.tasks[task_id], 0)
     slots = step.job.slots.updated(
-        queue=tuple(task_id for task_id in queue if step.tasks[task_id].status is TaskStatus.WAITING),
+        queue=(*(task_id for task_id in head if step.tasks[task_id].status is TaskStatus.WAITING), *queue),
         working=(*working, *starting),
         lacks_money=bool(unpaid) and len(starting) < free,
     )

@@ -354,6 +354,12 @@ def test_a_reply_that_the_roles_limit_has_cut_names_that_option(place):
     )
 
 
+def test_a_reply_that_the_server_itself_cuts_off_reaches_the_agent(place):
+    place.server.model = lambda asked: Said("half", "truncated", (100, 0, 4_000))
+    response, calls = without_limit(place, "responses", times=2)
+    assert "response.incomplete" in response.text and (len(place.server.asked), calls.cut_by) == (2, "")
+
+
 def test_an_added_limit_is_lowered_until_the_server_takes_it(place):
     too_high = status(400, message="max_output_tokens is too large: at most 16384", param="max_output_tokens")
     place.server.model = lambda asked: too_high if limit_of(asked) > 16_384 else "done"

@@ -58,7 +58,7 @@ class ModelMetrics:
         self.budget = counter(
             "budget",
             "Calls that waited for others of their job, were refused as nothing was left, or stay unsettled "
-            "and count in full; budgets opened, and rebuilt from the log",
+            "and are estimated; budgets opened, and rebuilt from the log",
             "what",
         )
         self.breakers = Gauge(

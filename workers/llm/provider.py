@@ -191,6 +191,8 @@ class Reply:
     surcharges: Surcharges = NO_SURCHARGES
     is_withheld: bool = False
     """The budget's output limit has cut the reply off, and the program has not got its end."""
+    output_limit: int = 0
+    """The output limit of a forwarded request, after the budget has lowered it."""
 
     @property
     def tokens(self) -> Tokens:

@@ -18,7 +18,7 @@ from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.clouds.cloud import Platform
 from codeconvoy.workers.llm.clouds.routes import from_cloud
-from codeconvoy.workers.llm.provider import Call, CallFailed, Forwarded, Origin, Reply, Stop, server_of
+from codeconvoy.workers.llm.provider import Call, CallFailed, Forwarded, Origin, Reply, server_of
 from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.llm.providers.dialect import is_limit_too_high
 from codeconvoy.workers.llm.providers.usage_limits import reported_limit_seconds
@@ -88,6 +88,8 @@ class AgentCalls:
         self._last_output = 0
         self._ceilings: dict[str, int] = {}
         """The output limits for the models whose server has refused `MAX_OUTPUT_TOKENS`."""
+        self._server_cuts = False
+        """The latest reply was cut off below our limit, so more room would not help."""
         self.cut_by = ""
         """Names the limit of ours that has cut the latest reply off; empty if none has."""
         self._conversation, self._identities = Conversation(), Identities()
@@ -216,16 +218,15 @@ class AgentCalls:
             if not reply.is_withheld:
                 return reply
             if receiver.has_begun or receiver.is_gone():
-                raise Unavailable("budget", self.cut_by, "Ask again, and it gets more room")
+                raise Unavailable("budget", self.cut_by or "the reply was cut off", "Ask again")
 
     @property
     def _roles_limit(self) -> int:
         return int(self._models.role.options.get("max_output_tokens", 0))
 
     def _describe_cut(self, reply: Reply, own_limit: int | None) -> str:
-        tokens = reply.usage.tokens_out
-        is_cut = reply.stop is Stop.TRUNCATED or reply.is_withheld
-        if not is_cut or (own_limit is not None and tokens >= own_limit):
+        tokens = reply.output_limit
+        if not 0 < tokens <= reply.usage.tokens_out or tokens == own_limit:
             return ""
         cut = f"codeconvoy cut a reply off at {tokens:,} tokens"
         if 0 < self._roles_limit <= tokens:
@@ -259,7 +260,7 @@ class AgentCalls:
             needed_output=max(
                 USUAL_OUTPUT_TOKENS, GROWTH * self._last_output, thinking_budget(asked.document) + 1
             ),
-            full_output=limit if own_limit is None else 0,
+            full_output=limit if own_limit is None and not self._server_cuts else 0,
             surcharges=_most_surcharges(asked, bound),
             hides_usage=asked.lacks_usage,
             receiver=receiver,
@@ -278,11 +279,10 @@ class AgentCalls:
         self._delivered[identity] += reply.is_withheld or not receiver.is_gone()
         if not asked.is_free:
             self.cut_by = self._describe_cut(reply, own_limit)
+            self._server_cuts = reply.is_withheld and not self.cut_by
         self.has_new_reply = self.has_new_reply or not reply.recorded
         self.spent = total([*([self.spent] if self.spent else []), reply.usage])
-        if reply.usage_estimated:
-            self._last_output = limit if reply.is_withheld else self._last_output
-        else:
+        if not reply.usage_estimated:
             self._last_output = reply.usage.tokens_out
             has_cache = bool(reply.usage.tokens_cached or reply.tokens_written) and not reply.recorded
             counted = CountedRequest.of(parts, reply.usage.tokens_in, (asked_at + CACHE_SECONDS) * has_cache)

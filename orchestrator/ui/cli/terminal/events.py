@@ -57,8 +57,7 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     if is_recounted and (campaign := view.campaign) is not None:
         yield ", ".join((count_line(campaign), *outlook(campaign)))
     if after.slots.lacks_money and not (before and before.slots.lacks_money):
-        agents = counted(len(after.slots.working), "agent")
-        yield f"the budget may not pay for all goals, so it starts only {agents} at a time for now"
+        yield "the budget may not pay for all goals, so fewer agents work at once than --parallel allows"
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
             yield f"assumed: {short_line(reason)}"

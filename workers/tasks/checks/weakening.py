@@ -8,6 +8,9 @@ from msgspec.structs import replace
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.findings import REASON, for_record
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.contract import Context
@@ -37,10 +40,10 @@ def judge_edits_of(
         return judgement
     silenced = find_silencing(files, quota.finder.command, quota.finder.directory, read)
     silenced += silenced_tests(judgement.tests, task.goal)
-    return Judgement(judgement.tests, [*judgement.check, *silenced])
+    return Judgement(judgement.tests, [*judgement.check, *silenced], judgement.check_edits)
 
 
-async def judge_answer(context: Context, proposed: Proposed, check: str) -> Proposed:
+async def judge_answer(context: Context, proposed: Proposed, check: ProjectCheck) -> Proposed:
     """Add the findings to the proposal of a model or a program, from the files that it was shown."""
     shown = {file.path: file.content for file in (context.file, *context.others)}
     files = [EditedFile(edit.path, shown[edit.path], edit.content) for edit in proposed.edits]
@@ -50,7 +53,7 @@ async def judge_answer(context: Context, proposed: Proposed, check: str) -> Prop
 
 def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Proposed:
     """Return a proposal with what its files show, and with its author's reason."""
-    early = () if proposed.terms.has_failed_check else tuple(judgement.tests.edits)
+    early = () if proposed.terms.has_failed_check else judgement.digests
     weakened = for_record(judgement.findings, reason)
     return replace(proposed, weakened=weakened, reason=reason, early_test_edits=early)
 

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
 from codeconvoy.orchestrator.views.able_roles import obstacles_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
+from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.votes import PERSON
 
@@ -45,6 +46,7 @@ async def show(visit: Visit) -> PageView:
             "file": file,
             "start": start,
             "defaults": defaults,
+            "check": shell_line(defaults.check),
             "uncommitted": warnings[:1],
             "agents": [name for name in agents if name not in unable],
             "reviewers": [name for name in (*agents, *reviewers) if name not in unable],
@@ -69,7 +71,7 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
 
     def edited(name: str) -> str | None:
         # The form shows a command without its secrets, so an unchanged one is taken from the file.
-        shown = displayed(getattr(defaults, name), fleet.redact)
+        shown = displayed(shell_line(getattr(defaults, name)), fleet.redact)
         return form.text(name) if form.has(name) and form.text(name) != shown else None
 
     reviewers = tuple(form.fields.get("reviewer", ()))

@@ -13,6 +13,7 @@ import pytest
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
@@ -65,7 +66,8 @@ class Agent:
 @asynccontextmanager
 async def agent(world: CheckoutWorld, limits: Limits = LIMITS) -> AsyncIterator[Agent]:
     async with await open_sandbox(limits) as sandbox:
-        yield Agent(world, sandbox, await world.checkouts.open("w", sandbox.checkout))
+        reader = SandboxedGit(sandbox, (await world.checkouts.snapshots.read("w", 0)).shared)
+        yield Agent(world, sandbox, await world.checkouts.open("w", sandbox.checkout, git=reader))
 
 
 HOSTILE: dict[str, tuple[str, dict[str, bytes | None], set[str]]] = {

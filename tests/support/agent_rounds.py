@@ -24,6 +24,7 @@ from codeconvoy.workers.tasks.agents.coding.editing import EditRound
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support import contexts
 from tests.support.checkout_world import CheckoutWorld, collect
+from tests.support.fakes.host_git import HostGit
 
 Script = Callable[[Path], object]
 
@@ -106,9 +107,11 @@ class Agent:
         session.touch()
         conflicts: Mapping[str, str] = {}
         if self.former is None:
-            checkout = asyncio.run(checkouts.open("w", directory, newest))
+            checkout = asyncio.run(checkouts.open("w", directory, newest, git=HostGit(directory)))
         else:
-            checkout, conflicts = asyncio.run(checkouts.reopen(directory, self.former, newest))
+            checkout, conflicts = asyncio.run(
+                checkouts.reopen(directory, self.former, newest, git=HostGit(directory))
+            )
         program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
         sandbox, calls = SimpleNamespace(home=session.parents[3]), SimpleNamespace(spent=None)
         run = Scripted(

@@ -25,6 +25,7 @@ from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.detector.answers import merge_task_of
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
@@ -190,10 +191,11 @@ class Story:
             tree, conflicts = await checkouts.snapshots.read("w", newest), {}
             overlay = await mount_snapshot(sandbox, tree, None)
             assert (overlay is not None) == bool(self.overlay_files)
+            reader = SandboxedGit(sandbox, tree.shared)
             if draft is None:
-                checkout = await checkouts.open("w", sandbox.checkout, newest, overlay)
+                checkout = await checkouts.open("w", sandbox.checkout, newest, overlay, reader)
             else:
-                checkout, conflicts = await checkouts.reopen(sandbox.checkout, draft, newest, overlay)
+                checkout, conflicts = await checkouts.reopen(sandbox.checkout, draft, newest, overlay, reader)
             program, calls = SimpleNamespace(preset=presets()["claude-code"]), SimpleNamespace(spent=None)
             run = ScriptedRun(
                 program=program,

@@ -11,6 +11,7 @@ from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.moving import Moved
+from tests.support.fakes.host_git import HostGit
 from tests.support.git_repos import git, repository
 from tests.support.git_world import GitWorld
 
@@ -30,7 +31,7 @@ class CheckoutWorld:
     def open(self, name: str = "checkout") -> Checkout:
         """A checkout of the newest snapshot, in a new directory."""
         (self.root / name).mkdir()
-        return asyncio.run(self.checkouts.open("w", self.root / name))
+        return asyncio.run(self.checkouts.open("w", self.root / name, git=HostGit(self.root / name)))
 
 
 def collect(checkout: Checkout) -> Collected:

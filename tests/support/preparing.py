@@ -10,6 +10,7 @@ from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
@@ -78,7 +79,8 @@ class Project:
         async def run() -> ScriptRun:
             policy = self.preparations.policy.for_project(tree.clone)
             async with await open_sandbox(FOR_CHECKOUTS, policy) as sandbox:
-                checkout = await self.checkouts.checkouts.open("w", sandbox.checkout)
+                git = SandboxedGit(sandbox, tree.shared)
+                checkout = await self.checkouts.checkouts.open("w", sandbox.checkout, git=git)
                 checkout.secrets = SharedSecrets(tree, policy.toolchains.shared_files)
                 async with AsyncExitStack() as stack:
                     ways = Forwarding(sandbox, vendors)

@@ -18,7 +18,6 @@ from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collected
-from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
 from codeconvoy.workers.merge.markers import has_conflict, new_marker, original_of, without_examples
 from codeconvoy.workers.merge.restoration import MARKED, Undoing
 from codeconvoy.workers.redact import OUT_OF_GIT
@@ -31,8 +30,6 @@ def judge_edits(
     task: Task, work: EditWork, ended: Ended, checkout: Checkout, made: Collected
 ) -> Objection | None:
     """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
-    if aside := find_side_work(checkout, made.edits):
-        return unapplied_work(aside)
     if undecided := [edit.path for edit in made.edits if edit.before is None and original_of(edit.path)]:
         return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
     said = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))

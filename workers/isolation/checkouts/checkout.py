@@ -12,6 +12,7 @@ from codeconvoy.workers.isolation.checkouts.collecting import Collected, collect
 from codeconvoy.workers.isolation.checkouts.ignored_work import IgnoredFile, find_ignored
 from codeconvoy.workers.isolation.checkouts.moving import Moved, Mover, Newer
 from codeconvoy.workers.isolation.checkouts.overlay import Overlay
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
@@ -23,7 +24,14 @@ from codeconvoy.workers.isolation.sandbox.directory import Directory
 class Checkout:
     """A checkout, as `Checkouts.open` makes it. The caller removes its directory."""
 
-    def __init__(self, path: Path, tree: SnapshotTree, newer: Newer, overlay: Overlay | None = None) -> None:
+    def __init__(
+        self,
+        path: Path,
+        tree: SnapshotTree,
+        newer: Newer,
+        overlay: Overlay | None = None,
+        git: GitRunner | None = None,
+    ) -> None:
         """Write the files of a snapshot, and a git repository, to an empty directory.
 
         Args:
@@ -31,9 +39,11 @@ class Checkout:
             tree: the snapshot.
             newer: reads newer snapshots.
             overlay: the mount at the directory. Only the difference from its layer is written.
+            git: reads the program's commits. Without it, a checkout that has any counts as unreadable.
         """
         self.path = path
-        self._work = CheckoutFiles(path, tree, overlay)
+        self._work = CheckoutFiles(path, tree, overlay, git)
+        self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
 
     @property
@@ -68,7 +78,7 @@ class Checkout:
         Raises:
             AgentError: the program has made too many files.
         """
-        return await asyncio.to_thread(collect, self._work, limit)
+        return await collect(self._work, limit)
 
     def find_ignored(self, made: Collected) -> list[IgnoredFile]:
         """Return the program's files that git ignores, without caches and build output. Reads files."""

@@ -16,6 +16,7 @@ from codeconvoy.workers.isolation.checkouts.draft_rebase import (
     with_known_files,
 )
 from codeconvoy.workers.isolation.checkouts.overlay import Overlay
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.merge.markers import has_conflict, original_of
@@ -40,7 +41,12 @@ class Checkouts:
         return self._files
 
     async def open(
-        self, workspace: str, path: Path, number: int | None = None, overlay: Overlay | None = None
+        self,
+        workspace: str,
+        path: Path,
+        number: int | None = None,
+        overlay: Overlay | None = None,
+        git: GitRunner | None = None,
     ) -> Checkout:
         """Write a snapshot of a workspace to an empty directory.
 
@@ -50,6 +56,7 @@ class Checkouts:
             number: the last change that the snapshot holds, which the projection has reached; None: the
                 newest one.
             overlay: what `mount_snapshot` has mounted at the directory.
+            git: reads the commits that a program makes there.
 
         Raises:
             AgentError: the workspace is not open.
@@ -58,10 +65,15 @@ class Checkouts:
         """
         if number is None:
             number = (await self._files.workspaces.snapshot(workspace, ())).number
-        return await self._write(workspace, path, await self.snapshots.read(workspace, number), overlay)
+        return await self._write(workspace, path, await self.snapshots.read(workspace, number), overlay, git)
 
     async def reopen(
-        self, path: Path, left: StoredResult, number: int, overlay: Overlay | None = None
+        self,
+        path: Path,
+        left: StoredResult,
+        number: int,
+        overlay: Overlay | None = None,
+        git: GitRunner | None = None,
     ) -> tuple[Checkout, Mapping[str, str]]:
         """Write a snapshot to an empty directory for a program that goes on from what it has left.
 
@@ -72,6 +84,7 @@ class Checkouts:
             left: the draft of the last time that the program has worked on its task.
             number: the last change that the snapshot holds, unless the program has seen a later one.
             overlay: as for `open`.
+            git: as for `open`.
 
         Returns:
             The checkout, and its files with conflicts, with the reason.
@@ -82,11 +95,11 @@ class Checkouts:
         record = left.proposal
         workspace, draft = record.workspace, record.payload
         if not isinstance(draft, Proposed):
-            return await self.open(workspace, path, number, overlay), {}
+            return await self.open(workspace, path, number, overlay, git), {}
         number = max(number, draft.snapshot)
         if has_landed(record, await self._files.workspaces.changes(workspace, draft.snapshot, number)):
-            return await self.open(workspace, path, number, overlay), {}
-        checkout = await self.open(workspace, path, draft.snapshot, overlay)
+            return await self.open(workspace, path, number, overlay, git), {}
+        checkout = await self.open(workspace, path, draft.snapshot, overlay, git)
         edits = [file_change(edit, checkout.tree) for edit in draft.edits]
         await asyncio.to_thread(checkout.write_edits, edits)
         moved = await checkout.move_to(number, with_markers=True)
@@ -127,11 +140,11 @@ class Checkouts:
         return rebased._replace(draft=moved)
 
     async def _write(
-        self, workspace: str, path: Path, tree: SnapshotTree, overlay: Overlay | None
+        self, workspace: str, path: Path, tree: SnapshotTree, overlay: Overlay | None, git: GitRunner | None
     ) -> Checkout:
         newer = _Newer(self._files.workspaces, self.snapshots, workspace)
         async with self._writing:
-            return await asyncio.to_thread(Checkout, path, tree, newer, overlay)
+            return await asyncio.to_thread(Checkout, path, tree, newer, overlay, git)
 
 
 @dataclass(frozen=True, slots=True)

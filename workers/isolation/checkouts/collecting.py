@@ -1,20 +1,20 @@
 """Finds the edits of a program in its checkout."""
 
+import asyncio
 import os
 import stat
 import time
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import GIT_HEAD, MAX_PROPOSAL_BYTES
 from codeconvoy.workers.isolation.checkouts.blob_reader import BlobReader
-from codeconvoy.workers.isolation.checkouts.git_directory import (
-    detached_at,
-)
 from codeconvoy.workers.isolation.checkouts.listing import Listing
+from codeconvoy.workers.isolation.checkouts.own_commits import OwnCommits
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed
 from codeconvoy.workers.isolation.checkouts.shared_objects import WORK_BRANCH
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles
@@ -53,8 +53,15 @@ class Differences(NamedTuple):
     """Files that can't be proposed, with the reason."""
 
 
-def collect(work: CheckoutFiles, limit: int) -> Collected:
+async def collect(work: CheckoutFiles, limit: int) -> Collected:
     """Collect the edits, with up to `limit` bytes of contents, and the reads."""
+    collected = await asyncio.to_thread(_collect_files, work, limit)
+    if reason := await _find_unusable_head(work.commits):
+        return replace(collected, left_out={**collected.left_out, GIT_HEAD: reason})
+    return collected
+
+
+def _collect_files(work: CheckoutFiles, limit: int) -> Collected:
     listing = work.list()
     made = find_edits(work, listing, limit)
     edited = {edit.path for edit in made.changes}
@@ -68,25 +75,30 @@ def collect(work: CheckoutFiles, limit: int) -> Collected:
             if path not in edited and not work.tree.obstacle(path)
         },
         searched=frozenset(work.known.reads.searched - reads.keys() - edited),
-        left_out={**made.left_out, **_unusable_git_state(work)},
+        left_out={**made.left_out, **_moved_submodules(work)},
         ignored=listing.ignored,
         untracked=[one.path for one in made.changes if not (one.before or one.path in work.index.added)],
     )
 
 
-def _unusable_git_state(work: CheckoutFiles) -> dict[str, str]:
-    """Find changes in `.git` because of which the files are not the program's whole work."""
-    found = {
+def _moved_submodules(work: CheckoutFiles) -> dict[str, str]:
+    return {
         path: f"only a person can move the submodule to commit {commit}"
         for path, commit in work.index.moved_submodules().items()
     }
-    with Directory(work.path) as directory:
-        if detached_at(directory, work.tree.history, work.commit) not in ("", work.commit):
-            found[GIT_HEAD] = (
-                "it is at an older commit or a base branch, which would undo later work: "
-                f"bring your edits to the branch {WORK_BRANCH}"
-            )
-    return found
+
+
+async def _find_unusable_head(commits: OwnCommits) -> str:
+    """Return why the files may lack landed work because of what is checked out; empty if they don't."""
+    try:
+        if await commits.detached_at() in ("", commits.snapshot):
+            return ""
+    except GitFailed as error:
+        return str(error)
+    return (
+        "it is at an older commit or a base branch, which would undo later work: "
+        f"bring your edits to the branch {WORK_BRANCH}"
+    )
 
 
 def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> Differences:

@@ -6,23 +6,19 @@ It borrows its objects from `SharedObjects`.
 
 import contextlib
 import os
-import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.base_branches import HEADS
 from codeconvoy.workers.git.history import shallow_commits
-from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.isolation.checkouts.file_table import FileTable
 from codeconvoy.workers.isolation.checkouts.git_index import GitIndex
 from codeconvoy.workers.isolation.checkouts.ignored import generated_rules
-from codeconvoy.workers.isolation.checkouts.own_objects import OwnObjects, UnreadableObject
 from codeconvoy.workers.isolation.checkouts.repositories import Submodule
 from codeconvoy.workers.isolation.checkouts.shared_objects import History
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 
 _MAX_REFS_BYTES = 64 * 1024**2
-_COMMIT = re.compile("[0-9a-f]{40}")
 _CONFIG = """[core]
 \trepositoryformatversion = 0
 \tfilemode = true
@@ -99,37 +95,9 @@ def make_submodule(
     directory.write(f"{path}/.git", os.fsencode(f"gitdir: {root}{submodule.git_directory}\n"))
 
 
-def detached_at(directory: Directory, history: History, snapshot: str) -> str:
-    """Return the commit of the history for which a program has left its branch; else empty.
-
-    HEAD is detached at that commit, as during `git bisect`, or it is on a base branch or builds on one
-    that lacks the commit of the checkout's `snapshot`.
-    """
-    head = _commit_at(directory, ".git/HEAD")
-    if _COMMIT.fullmatch(head) and head in history.store.repo:
-        return head
-    if current_branch(directory)[0] == f".git/{history.branch}" or not history.bases.tips:
-        return ""
-    forks = held_commits(directory, OwnObjects(directory, history.store.repo))
-    known = [commit for commit in forks if commit in history.store.repo]
-    if any(contains(history.store.repo, commit, snapshot) for commit in known):
-        return ""
-    # The branches may have moved since, so their tips are taken from the checkout.
-    shown = os.fsdecode(directory.read(".git/packed-refs", _MAX_REFS_BYTES) or b"")
-    return next((commit for commit in known if f"{commit} refs/" in shown), "")
-
-
-def held_commits(directory: Directory, objects: OwnObjects) -> Collection[str]:
-    """Return the program's commits that HEAD contains, and the commits that they build on."""
-    waiting = _COMMIT.findall(current_branch(directory)[1] or _commit_at(directory, ".git/HEAD"))[:1]
-    held = set[str]()
-    while waiting:
-        if (name := waiting.pop()) not in held:
-            held.add(name)
-            with contextlib.suppress(UnreadableObject):
-                commit = objects.commit(name)
-                waiting += commit.parents if commit.is_own else ()
-    return held
+def detached_head(directory: Directory) -> str:
+    """Return the content of HEAD, which is the id of a commit if HEAD is detached."""
+    return _commit_at(directory, ".git/HEAD")
 
 
 def current_branch(directory: Directory) -> tuple[str, str]:

@@ -11,13 +11,13 @@ from typing import Protocol
 from codeconvoy.workers.isolation.checkouts.collecting import Differences, find_edits
 from codeconvoy.workers.isolation.checkouts.git_directory import (
     current_branch,
-    detached_at,
     make_submodule,
     move_repository,
 )
 from codeconvoy.workers.isolation.checkouts.listing import Listing
 from codeconvoy.workers.isolation.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.isolation.checkouts.replacement import replace_files
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, Move, plan_move, with_edits
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles, updating
@@ -63,10 +63,12 @@ class Mover:
     async def move_to(self, number: int, *, with_markers: bool) -> Moved:
         """Move as far as `Checkout.move_to` describes, and try again if the program was in the way."""
         work = self._work
-        with Directory(work.path) as directory:
+        try:
             # The old files would be taken for edits, and the way back would drop the changes of others.
-            if not with_markers and detached_at(directory, work.tree.history, work.commit):
+            if not with_markers and await work.commits.detached_at():
                 return Moved(work.tree.number)
+        except GitFailed:  # collecting the edits reports it
+            return Moved(work.tree.number)
         for _ in range(_ATTEMPTS):
             moved = await self._try_to_move(number, with_markers=with_markers)
             if moved is not None:
@@ -139,7 +141,7 @@ class Mover:
         """Make the newer snapshot the base of the checkout, and of its `.git`."""
         work = self._work
         # The files are replaced already, so a failure below must not leave the older snapshot as their base.
-        older, tree, before = work.tree, move.tree, work.commit
+        older, tree, before = work.tree, move.tree, work.commits.snapshot
         work.tree = tree
         work.known.forget(move.files)
         known = {path: about for path, about in listing.files.items() if work.known.is_untouched(path, about)}
@@ -151,12 +153,12 @@ class Mover:
         for path in older.submodules.keys() - tree.submodules.keys():
             directory.remove(f"{path}/.git")
         taken = [head for head in tree.history.heads if head not in older.history.heads]
-        work.commit = tree.commit(before, *taken)
+        snapshot = work.commits.snapshot = tree.commit(before, *taken)
         branch, tip = current_branch(directory)
-        committed, commit = tree, work.commit
+        committed, commit = tree, snapshot
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back
             committed = with_edits(tree, self._committed(move, made))
-            commit = committed.commit(work.commit, subject=MOVED_COMMITS)
+            commit = committed.commit(snapshot, subject=MOVED_COMMITS)
         indexed = committed.committed.changed(dict.fromkeys(work.index.removed))
         rewritten = {
             path: known.get(path) if indexed.get(path) == tree.files.get(path) else None
@@ -165,9 +167,10 @@ class Mover:
         }
         index = work.template.patched(indexed, rewritten)
         if tip and move_repository(
-            directory, f".git/{tree.history.branch}", (before, work.commit), branch, commit, index
+            directory, f".git/{tree.history.branch}", (before, snapshot), branch, commit, index
         ):
             work.index.rewritten(indexed, index)
+            work.commits.note_move(tip, commit)
 
     def _committed(self, move: Move, made: Differences) -> Iterator[FileChange]:
         """Yield the edits that a program has added to its own commits, as they are after a move."""

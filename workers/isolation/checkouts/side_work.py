@@ -3,88 +3,130 @@
 Only the files are proposed. They lack the program's work if that is in a stash or on another branch.
 """
 
-import contextlib
+import asyncio
+import io
 import os
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
 
 import pygit2
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.proposals import LeftOut
+from codeconvoy.workers.git.trees import GIT_MODES
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.git_directory import held_commits
-from codeconvoy.workers.isolation.checkouts.own_objects import OwnObjects, UnreadableObject
+from codeconvoy.workers.isolation.checkouts.own_commits import GIT_SECONDS, CommitGraph
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed
 from codeconvoy.workers.isolation.checkouts.update import FileChange
-from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.merge.object_store import ObjectStore, object_store
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 
-_MAX_REFS_BYTES = 64 * 1024**2
-_ID = re.compile("[0-9a-f]{40}")
-_STASH = "stash@{"
+_MAX_BYTES = 100_000_000
+"""The limit on the contents of all stashes and branches together."""
+_MIN_CHANGE_BYTES = 1_000
+"""Each changed path counts as at least this much, which limits their number."""
+_EMPTY_TREE = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
+_SHOW_CHANGES = r"""
+read -r old new
+git diff-tree -r -z --ignore-submodules=none "$old" "$new" --
+printf '\0\0'
+git diff-tree -r --ignore-submodules "$old" "$new" -- | cut -d ' ' -f 3,4 | tr ' ' '\n' | sort -u |
+  git cat-file --batch
+"""
+_CHANGE = re.compile(rb":([0-7]{6}) ([0-7]{6}) ([0-9a-f]{40}) ([0-9a-f]{40}) \w\0([^\0]+)")
+_BLOB = re.compile(rb"([0-9a-f]{40}) blob (\d{1,12})\n")
+_MODES = {b"%06o" % number: mode for mode, number in GIT_MODES.items()}
 
 
-def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequence[LeftOut]:
-    """Return each edit of a stash or of another branch that the files lack, with its patch."""
-    found: dict[tuple[str, Entry | None], LeftOut] = {}
-    edited, secrets = {edit.path: edit for edit in edits}, checkout.secrets
-    with Directory(checkout.path) as directory, object_store() as store:
-        objects = OwnObjects(directory, checkout.tree.history.store.repo)
-        merged = held_commits(directory, objects)
-        for place, tip in _stashes_and_branches(directory).items():
-            try:
-                for old, new in _ranges(objects, place, tip, merged):
-                    for path, before, after in objects.changes(old, new):
-                        base, change = (
-                            _content(objects, before),
-                            FileChange(path, before, after, _content(objects, after)),
-                        )
-                        if path in secrets.paths or _is_applied(checkout, edited.get(path), base, change):
-                            continue
-                        is_secret = secrets.obstacle(path, (base or b"") + (change.content or b""))
-                        patch = b"" if is_secret else _patch(store, base, change)
-                        found[path, after] = _left_out(secrets.safe_name(path), f"in {place}", patch)
-            except UnreadableObject:
-                found[place, None] = _left_out(place, "it is packed or too large to be read", b"")
-    return tuple(found.values())
+class _Range(NamedTuple):
+    """Two commits whose difference is work in a stash or on a branch."""
+
+    place: str
+    old: str
+    new: str
 
 
-def _stashes_and_branches(directory: Directory) -> Mapping[str, str]:
-    """Return the commit of each stash and branch, by a name for messages."""
-    stashes = re.findall(rf"(?m)^{_ID.pattern} ({_ID.pattern}) ", _text(directory, ".git/logs/refs/stash"))
-    packed = re.findall(rf"(?m)^({_ID.pattern}) refs/heads/(.+)", _text(directory, ".git/packed-refs"))
-    tips = {f"{_STASH}{number}}}": tip for number, tip in enumerate(reversed(stashes))}
-    tips |= {f"branch {name}": tip for tip, name in packed}
-    with contextlib.suppress(OSError, RecursionError), directory.folder(".git/refs/heads") as heads:
-        for folder, _, files, _ in os.fwalk(dir_fd=heads):
-            for name in (f"{folder}/{file}".removeprefix("./") for file in sorted(files)):
-                if found := _ID.match(_text(directory, f".git/refs/heads/{name}", 40)):
-                    tips[f"branch {name}"] = found[0]
-    return tips
+async def find_side_work(
+    checkout: Checkout, edits: Collection[FileChange], seconds: float = GIT_SECONDS
+) -> Sequence[LeftOut]:
+    """Return each edit of a stash or of another branch that the files lack, with its patch.
+
+    Whatever git can't read within `seconds` is named without a patch.
+    """
+    deadline, room = asyncio.get_running_loop().time() + seconds, _MAX_BYTES
+    try:
+        graph = await checkout.commits.read(deadline)
+    except GitFailed as error:
+        return (_left_out(checkout, ".git", str(error)),)
+    missing: dict[tuple[str, Entry | None], LeftOut] = {}
+    for place, old, new in _ranges(graph):
+        try:
+            output = await checkout.commits.run_git(_SHOW_CHANGES, f"{old} {new}\n", room, deadline)
+            room -= len(output)
+            missing |= await asyncio.to_thread(_find_unapplied, checkout, edits, place, output)
+        except GitFailed as error:
+            missing[place, None] = _left_out(checkout, place, str(error))
+            if asyncio.get_running_loop().time() >= deadline:
+                break
+    return tuple(missing.values())
 
 
-def _text(directory: Directory, path: str, limit: int = _MAX_REFS_BYTES) -> str:
-    return os.fsdecode(directory.read(path, limit) or b"")
+def _ranges(graph: CommitGraph) -> Iterator[_Range]:
+    for number, stash in enumerate(graph.stashes):
+        place, parents = f"stash@{{{number}}}", graph.commits[stash].parents if stash in graph.commits else ()
+        yield from (_Range(place, head, stash) for head in parents[:1])
+        yield from (_Range(place, _EMPTY_TREE, untracked) for untracked in parents[2:])
+    unmerged = graph.commits.keys() - graph.ancestry(graph.head, {})
+    for name, tip in graph.branches.items():
+        fork, walked = tip, set[str]()
+        while fork in unmerged and fork not in walked:
+            walked.add(fork)
+            fork = next(iter(graph.commits[fork].parents), _EMPTY_TREE)
+        if fork != tip:
+            yield _Range(f"branch {name}", fork, tip)
 
 
-def _ranges(objects: OwnObjects, place: str, tip: str, merged: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield the pairs of commits whose differences are the work of a stash or a branch."""
-    if place.startswith(_STASH):
-        parents = objects.commit(tip).parents
-        yield from ((head, tip) for head in parents[:1])
-        yield from (("", untracked) for untracked in parents[2:])
-        return
-    fork = tip
-    while fork and fork not in merged and (commit := objects.commit(fork)).is_own:
-        fork = next(iter(commit.parents), "")
-    if fork != tip:
-        yield fork, tip
+def _parse_changes(output: bytes) -> Iterator[tuple[bytes, FileChange]]:
+    """Yield the changes that `_SHOW_CHANGES` has printed, each after the content that it replaces."""
+    listing, _, batch = output.partition(b"\0\0")
+    stream, blobs = io.BytesIO(batch.removeprefix(b"\0")), dict[str, bytes]()
+    for line in stream:
+        if header := _BLOB.fullmatch(line):
+            blobs[header[1].decode()] = stream.read(min(int(header[2]), len(batch)))
+
+    def content_of(entry: Entry | None) -> bytes:
+        if entry is None or entry.mode is Mode.SUBMODULE:
+            return b""
+        if entry.blob not in blobs:
+            raise GitFailed(f"its object {entry.blob} is missing or damaged")
+        return blobs[entry.blob]
+
+    for old_mode, new_mode, old_blob, new_blob, path in _CHANGE.findall(listing):
+        before, after = (
+            Entry(blob=blob.decode(), mode=_MODES[mode]) if mode in _MODES else None
+            for mode, blob in ((old_mode, old_blob), (new_mode, new_blob))
+        )
+        yield content_of(before), FileChange(os.fsdecode(path), before, after, content_of(after))
 
 
-def _content(objects: OwnObjects, entry: Entry | None) -> bytes:
-    return b"" if entry is None or entry.mode is Mode.SUBMODULE else objects.read(entry.blob)
+def _find_unapplied(
+    checkout: Checkout, edits: Collection[FileChange], place: str, output: bytes
+) -> dict[tuple[str, Entry | None], LeftOut]:
+    """Return the changes in git's output that the files lack, by their paths and results."""
+    missing: dict[tuple[str, Entry | None], LeftOut] = {}
+    edited, secrets, room = {edit.path: edit for edit in edits}, checkout.secrets, _MAX_BYTES
+    with object_store() as store:
+        for base, change in _parse_changes(output):
+            path, both = change.path, base + (change.content or b"")
+            # git prints a blob once, however many paths hold it.
+            if (room := room - max(len(both), _MIN_CHANGE_BYTES)) < 0:
+                raise GitFailed("it is too large to be read")
+            if path not in secrets.paths and not _is_applied(checkout, edited.get(path), base, change):
+                patch = b"" if secrets.obstacle(path, both) else _patch(store, base, change)
+                missing[path, change.after] = _left_out(checkout, path, f"in {place}", patch)
+    return missing
 
 
 def _is_applied(checkout: Checkout, edit: FileChange | None, base: bytes, change: FileChange) -> bool:
@@ -114,6 +156,7 @@ def _patch(store: ObjectStore, base: bytes, change: FileChange) -> bytes:
         return b""
 
 
-def _left_out(path: str, reason: str, patch: bytes) -> LeftOut:
-    path, reason = (text.encode(errors="backslashreplace").decode() for text in (path, reason))
+def _left_out(checkout: Checkout, path: str, reason: str, patch: bytes = b"") -> LeftOut:
+    texts = map(checkout.secrets.safe_name, (path, reason))
+    path, reason = (text.encode(errors="backslashreplace").decode() for text in texts)
     return LeftOut(path=path, reason=reason, patch=patch)

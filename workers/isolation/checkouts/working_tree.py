@@ -10,6 +10,8 @@ from codeconvoy.workers.isolation.checkouts.git_index import IndexChanges
 from codeconvoy.workers.isolation.checkouts.known_versions import KnownVersions
 from codeconvoy.workers.isolation.checkouts.listing import Listing, list_files
 from codeconvoy.workers.isolation.checkouts.overlay import Overlay
+from codeconvoy.workers.isolation.checkouts.own_commits import OwnCommits
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS, Reads, records_reads
@@ -19,13 +21,14 @@ from codeconvoy.workers.isolation.sandbox.directory import Directory
 class CheckoutFiles:
     """The directory of a checkout, with the snapshot that its files are compared with."""
 
-    def __init__(self, path: Path, tree: SnapshotTree, overlay: Overlay | None) -> None:
+    def __init__(
+        self, path: Path, tree: SnapshotTree, overlay: Overlay | None, git: GitRunner | None
+    ) -> None:
         self.path, self.tree, self.overlay = path, tree, overlay
         self.secrets = SharedSecrets(tree)
         are_recorded = records_reads(path, time.time_ns())
         written, self.template, index = tree.write(path, overlay.layer if overlay else None)
-        self.commit = tree.commit()
-        """The commit that stands for the snapshot in the directory's `.git`."""
+        self.commits = OwnCommits(path, git, tree.history, tree.commit())
         self.index = IndexChanges(tree.committed, index)
         self.known = KnownVersions(Reads(are_recorded))
         self.known.reads.watch(written)

@@ -264,12 +264,14 @@ class Sandbox:
     ) -> Session:
         """Start a program that runs beside the others until the sandbox is closed. See `start`.
 
-        What it writes to the checkout stays with it, so it is never taken for an agent's edit. The sandbox
-        must be walled. `variables` are added to `self.variables`.
+        What it writes to the checkout stays with it, so it is never taken for an agent's edit. That needs
+        a walled sandbox. `variables` are added to `self.variables`.
         """
         await self._add_user_files()
         given = environment_of(self._stage, self.toolchains, {})
         command = _Command(argv, given, asyncio.subprocess.PIPE, read_only, (), directory, is_beside=True)
+        if self._program is None:
+            return await self._launch(replace(command, environment={**given, **variables}))
         return await self._launch_walled(command, {**self.variables, **variables})
 
     async def _launch_walled(self, command: _Command, variables: Mapping[str, str]) -> Session:

@@ -25,13 +25,19 @@ from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.commit_message import commit_message, title_of
-from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits, outside_of, undoes_others
+from codeconvoy.workers.agents.coding.judgement import (
+    failed_check,
+    judge_edits,
+    outside_of,
+    unapplied_work,
+    undoes_others,
+)
 from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.contract import Edits
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.checkouts.own_commits import own_commit_messages
+from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -213,10 +219,13 @@ class EditRound:
 
     async def _find_fault(self, ended: Ended, reconciled: Reconciled) -> Objection | None:
         made = reconciled.made
+        side_work = await find_side_work(self.checkout, made.edits)  # also reads the commits' messages
         if reconciled.questions:
             return undoes_others(reconciled.questions)
         if reconciled.restored and not made.edits:  # all of its work was to undo that of others
             return undoes_others(reconciled.restored)
+        if side_work:
+            return unapplied_work(side_work)
         return await asyncio.to_thread(judge_edits, self.task, self._work, ended, self.checkout, made)
 
     async def _follow_workspace(self, made: Collected) -> str:
@@ -320,8 +329,7 @@ class EditRound:
 
     async def _propose(self, reconciled: Reconciled) -> Proposed:
         made = reconciled.made
-        own = await asyncio.to_thread(own_commit_messages, self.checkout.path)
-        message = commit_message(self._goal, own, self._earlier_message)
+        message = commit_message(self._goal, self.checkout.commits.messages, self._earlier_message)
         reply = self.run.answer or ("" if made.edits else self.run.summary)
         to_reviewers = (self.run.summary or self.run.answer) if self._work.feedback else ""
         result = Worked(summary=reply, delivered=self.run.inbox.delivered, reply=to_reviewers)

@@ -26,6 +26,7 @@ from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.prepared import Prepared
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
@@ -117,13 +118,14 @@ class AgentRuns:
             conflicts: Mapping[str, str] = {}
             is_strong = task.terms.consistency is Consistency.STRONG
             overlay = await mount_snapshot(sandbox, tree, prepared, needs_all_reads=is_strong)
+            git = SandboxedGit(sandbox, tree.shared)
             if draft is None:
                 checkout = await tools.checkouts.open(
-                    task.workspace, sandbox.checkout, begun.snapshot, overlay
+                    task.workspace, sandbox.checkout, begun.snapshot, overlay, git
                 )
             else:
                 checkout, conflicts = await tools.checkouts.reopen(
-                    sandbox.checkout, draft, begun.snapshot, overlay
+                    sandbox.checkout, draft, begun.snapshot, overlay, git
                 )
             checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
             if prepared is not None:

@@ -9,7 +9,6 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.checkouts.own_commits import own_commit_messages
 from codeconvoy.workers.tasks.agents.coding.drafts import left_out_patches, stored_name
 
 MAX_IGNORED_FILES = 200
@@ -45,7 +44,7 @@ class UnseenFiles:
         if self._has_notice:
             return ""
         ignored = [file.path for file in self._checkout.find_ignored(made) if file.is_work]
-        has_commit = made.untracked and own_commit_messages(self._checkout.path)
+        has_commit = made.untracked and self._checkout.commits.messages
         ignored, untracked = self._unnamed(ignored), self._unnamed(made.untracked if has_commit else ())
         self.named += (*ignored, *untracked)[:MAX_EDITS]
         self._has_notice = bool(ignored or untracked)

@@ -1,10 +1,17 @@
 """The commit message of a coding agent's work comes from its commits, else from the goal."""
 
+import asyncio
+import math
+
 import pytest
 
 from codeconvoy.workers.agents.coding.commit_message import commit_message
-from codeconvoy.workers.isolation.checkouts.own_commits import own_commit_messages
 from tests.support.checkout_world import CheckoutWorld, as_agent, move
+
+
+def read_messages(checkout):
+    asyncio.run(checkout.commits.read(math.inf))
+    return checkout.commits.messages
 
 
 @pytest.mark.parametrize(
@@ -20,24 +27,35 @@ from tests.support.checkout_world import CheckoutWorld, as_agent, move
         ("git checkout -b side; c one; git checkout -; git merge --no-ff side", ["one"]),
         ("c one; c 'fixup! one'; git rebase -i --autosquash HEAD~2", ["one"]),
         ("c one; echo y > a; git stash; git stash pop", ["one"]),
-        ("c one -m body; git gc -q", ["one"]),
+        ("c one -m body; git gc -q", ["one\n\nbody"]),
         ("c one; rm -rf .git", []),
     ],
 )
 def test_the_commits_that_an_agent_has_kept_are_found(tmp_path, script, messages):
     checkout = CheckoutWorld(tmp_path, {"a": b"1\n"}).open()
     as_agent(checkout, script)
-    assert own_commit_messages(checkout.path) == messages
+    assert read_messages(checkout) == messages
 
 
-def test_messages_outlast_a_move_of_the_checkout(tmp_path):
+@pytest.mark.parametrize(
+    ("before", "after", "messages"),
+    [
+        ("c one -m why", "c two", ["one\n\nwhy", "two"]),
+        ("c one -m why", "git commit -q --amend --no-edit; c two", ["one\n\nwhy", "two"]),
+        ("c one; echo y >> one", "c two", ["one", "two"]),
+        ("git switch -c side; c one; c two", "git gc -q", ["one", "two"]),
+        ("c one; c two", "git reset --soft HEAD~; c all", ["all"]),
+    ],
+)
+def test_messages_outlast_moves_of_the_checkout(tmp_path, before, after, messages):
     place = CheckoutWorld(tmp_path, {"a": b"1\n"})
     checkout = place.open()
-    as_agent(checkout, "c one -m why")
-    place.world.edit({"a": b"2\n"})
-    assert move(checkout, 1).snapshot == 1
-    as_agent(checkout, "git commit -q --amend --no-edit; c two")
-    assert own_commit_messages(checkout.path) == ["one\n\nwhy", "two"]
+    as_agent(checkout, before)
+    for number, script in enumerate((":", after, ":"), 1):
+        place.world.edit({"a": b"%d\n" % (number + 1)})
+        assert move(checkout, number).snapshot == number
+        as_agent(checkout, script)
+    assert read_messages(checkout) == messages
 
 
 LONG = "word " * 20 + "end"

@@ -6,14 +6,15 @@ import subprocess
 import pytest
 
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
-from tests.support.checkout_world import CheckoutWorld, as_agent
+from tests.support.checkout_world import CheckoutWorld, as_agent, collect, move
+from tests.support.fakes.host_git import HostGit
 
 FILES = {"a": b"1\n2\n3\n4\n5\n", "d/b": b"1\n"}
 SIDE = "git switch -c my/side; c a; git switch -"
 
 
 def side_work(checkout):
-    return find_side_work(checkout, asyncio.run(checkout.collect()).edits)
+    return asyncio.run(find_side_work(checkout, collect(checkout).edits))
 
 
 @pytest.mark.parametrize(
@@ -27,7 +28,13 @@ def side_work(checkout):
         ("echo x >> a; git stash; git stash drop", {}),
         (f"c one; {SIDE}; c one", {"a": "in branch my/side"}),
         (f"{SIDE}; git pack-refs --all", {"a": "in branch my/side"}),
-        (f"{SIDE}; git gc", {"branch my/side": "it is packed or too large to be read"}),
+        (f"{SIDE}; git gc", {"a": "in branch my/side"}),
+        ("echo x >> a; git stash; git gc", {"a": "in stash@{0}"}),
+        ("git switch --orphan new; c n; git switch convoy-work", {"n": "in branch new"}),
+        ("c one; git checkout --orphan new", {}),
+        ("c one; git branch old main; git tag mine; touch HEAD", {}),
+        ("git switch -c side; git commit --allow-empty -m Nothing; git switch -", {}),
+        ("ln -s a link; echo > 'é \"x\"'; git stash -u", dict.fromkeys(("link", 'é "x"'), "in stash@{0}")),
         (f"{SIDE}; git merge -; echo y > a; c one", {}),
         (f"{SIDE}; git merge --squash -", {}),
         (f"{SIDE}; git branch -D my/side", {}),
@@ -40,6 +47,27 @@ def test_edits_that_the_files_lack_are_found(tmp_path, script, found):
     checkout = CheckoutWorld(tmp_path, FILES).open()
     as_agent(checkout, script)
     assert {file.path: file.reason for file in side_work(checkout)} == found
+
+
+def test_commits_that_a_move_has_rewritten_are_still_the_agent_s_work(tmp_path):
+    place = CheckoutWorld(tmp_path, FILES)
+    checkout = place.open()
+    as_agent(checkout, "git switch -c side; c mine")
+    place.world.edit({"d/b": b"2\n"})
+    assert move(checkout, 1).snapshot == 1
+    as_agent(checkout, "git switch convoy-work")
+    assert {file.path: file.reason for file in side_work(checkout)} == {"mine": "in branch side"}
+
+
+def test_git_runs_only_if_the_agent_has_used_it_and_not_for_each_collection(tmp_path):
+    place, git = CheckoutWorld(tmp_path, FILES), HostGit(tmp_path / "checkout")
+    git.checkout.mkdir()
+    checkout = asyncio.run(place.checkouts.open("w", git.checkout, git=git))
+    as_agent(checkout, "echo x >> a; git status; git add a")
+    assert (side_work(checkout), git.runs) == ((), 0)
+    as_agent(checkout, "git switch -c side; c a")
+    assert [collect(checkout).left_out for _ in range(3)] == [{}, {}, {}]
+    assert git.runs == 1
 
 
 def test_the_patches_bring_the_edits_back(tmp_path):

@@ -1,0 +1,28 @@
+"""A `GitRunner` without a sandbox, for checkouts in which only a test's own scripts have run."""
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GIT_VARIABLES, GitFailed
+from codeconvoy.workers.run_program import run_program_async
+from tests.support.waits import WAIT_SECONDS
+
+
+@dataclass
+class HostGit:
+    checkout: Path
+    runs: int = 0
+
+    async def run(self, script, stdin, limit):
+        self.runs += 1
+        result = await run_program_async(
+            ["sh", "-ec", script],
+            WAIT_SECONDS,
+            given=stdin.encode(),
+            environment={"PATH": os.environ["PATH"], **GIT_VARIABLES},
+            directory=str(self.checkout),
+        )
+        if result.status or len(result.stdout) > limit:
+            raise GitFailed(result.errors)
+        return result.stdout

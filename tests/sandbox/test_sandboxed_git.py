@@ -1,4 +1,4 @@
-"""git reads an agent's commits in its sandbox. A broken `.git` neither hangs the worker nor goes unnoticed."""
+"""git reads an agent's commits in its sandbox. A broken `.git` neither hangs the worker nor is missed."""
 
 import asyncio
 from contextlib import asynccontextmanager

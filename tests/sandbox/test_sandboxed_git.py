@@ -95,7 +95,8 @@ def test_the_agent_s_settings_start_no_program_and_change_no_result(world):
 def test_what_git_cannot_read_is_named(world, damage, seconds, place, reason):
     async def check():
         async with running_agent(world, f"{WORK}; {damage}") as (checkout, _, _):
-            (named,) = await find_side_work(checkout, (), seconds)
+            checkout.commits.timeout_seconds = seconds
+            (named,) = await find_side_work(checkout, ())
             assert named.path == place
             assert reason in named.reason
 

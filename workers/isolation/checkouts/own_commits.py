@@ -3,10 +3,12 @@
 import asyncio
 import os
 import re
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
+
+import pygit2
 
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.isolation.checkouts.git_directory import current_branch, detached_head
@@ -14,7 +16,7 @@ from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed, GitR
 from codeconvoy.workers.isolation.checkouts.shared_objects import History
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 
-GIT_SECONDS = 60.0
+_GIT_SECONDS = 60.0
 MAX_COMMITS = 100
 """The number of commits whose messages are used."""
 MOVED_COMMITS = "Your commits on snapshot"
@@ -52,7 +54,7 @@ class CommitGraph:
     """The commits that are neither snapshots nor part of the project's history."""
 
     @classmethod
-    def parse(cls, output: bytes, borrowed: Container[str]) -> "CommitGraph":
+    def parse(cls, output: bytes, borrowed: pygit2.Repository) -> "CommitGraph":
         """Parse git's output. Of the `borrowed` commits, only those of moves hold the program's work."""
         head, stashes, branches, *records = (*output.split(b"\0"), b"", b"")
         commits = {
@@ -95,6 +97,8 @@ class OwnCommits:
         self._replaced: dict[str, str] = {}
         """For each commit that a move has put on the program's branch, the commit that was there before."""
         self._graph = CommitGraph()
+        self.timeout_seconds = _GIT_SECONDS
+        """The time that git gets to read the checkout."""
 
     def note_move(self, old_tip: str, new_tip: str) -> None:
         """Note that a move has rewritten the program's branch, so that the messages on it are kept."""
@@ -163,7 +167,7 @@ class OwnCommits:
         if branch == f".git/{history.branch}" or not history.bases.tips or not _ID.fullmatch(tip):
             return ""
         if tip not in repo and tip not in self._graph.commits:
-            await self.read(asyncio.get_running_loop().time() + GIT_SECONDS)
+            await self.read(asyncio.get_running_loop().time() + self.timeout_seconds)
         forks = [name for name in self._graph.ancestry(tip, {}) if name in repo]
         if any(contains(repo, fork, self.snapshot) for fork in forks):
             return ""

@@ -16,7 +16,7 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.git.trees import GIT_MODES
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.own_commits import GIT_SECONDS, CommitGraph
+from codeconvoy.workers.isolation.checkouts.own_commits import CommitGraph
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.merge.object_store import ObjectStore, object_store
@@ -48,14 +48,12 @@ class _Range(NamedTuple):
     new: str
 
 
-async def find_side_work(
-    checkout: Checkout, edits: Collection[FileChange], seconds: float = GIT_SECONDS
-) -> Sequence[LeftOut]:
+async def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequence[LeftOut]:
     """Return each edit of a stash or of another branch that the files lack, with its patch.
 
-    Whatever git can't read within `seconds` is named without a patch.
+    Whatever git can't read in time is named without a patch.
     """
-    deadline, room = asyncio.get_running_loop().time() + seconds, _MAX_BYTES
+    deadline, room = asyncio.get_running_loop().time() + checkout.commits.timeout_seconds, _MAX_BYTES
     try:
         graph = await checkout.commits.read(deadline)
     except GitFailed as error:

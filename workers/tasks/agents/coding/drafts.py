@@ -118,7 +118,7 @@ async def collect_unfinished(checkout: Checkout) -> tuple[Collected, tuple[LeftO
     room = MAX_DRAFT_BYTES - sum(len(edit.content or b"") for edit in made.edits)
     left_out = await asyncio.to_thread(tuple, left_out_patches(checkout, made.left_out, room))
     room -= sum(len(file.patch) for file in left_out)
-    for file in await find_side_work(checkout, made.edits, CANCELLED_SECONDS / 3):
+    for file in await find_side_work(checkout, made.edits):
         room -= len(file.patch)
         left_out += (file if room >= 0 else msgspec.structs.replace(file, patch=b""),)
     return made, left_out

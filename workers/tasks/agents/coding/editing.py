@@ -43,7 +43,12 @@ from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
-from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished, load_draft, storing_draft
+from codeconvoy.workers.tasks.agents.coding.drafts import (
+    CANCELLED_SECONDS,
+    collect_unfinished,
+    load_draft,
+    storing_draft,
+)
 from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork, Reconciled, purpose_of
 from codeconvoy.workers.tasks.agents.coding.runs import AgentRuns, Tools
 from codeconvoy.workers.tasks.agents.coding.unseen_files import UnseenFiles
@@ -143,7 +148,12 @@ class EditRound:
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
         """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
         async with storing_draft(self._store_draft, self.task.task_id, ends):
-            return await self.complete(draft)
+            try:
+                return await self.complete(draft)
+            except asyncio.CancelledError:
+                # A slow git must not use up the time in which the draft has to be stored.
+                self.checkout.commits.timeout_seconds = CANCELLED_SECONDS / 3
+                raise
 
     async def complete(self, draft: StoredResult | None) -> Proposed:
         """Run the agent until its edits can be proposed.

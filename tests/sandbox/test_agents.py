@@ -66,7 +66,7 @@ class Agent:
 @asynccontextmanager
 async def agent(world: CheckoutWorld, limits: Limits = LIMITS) -> AsyncIterator[Agent]:
     async with await open_sandbox(limits) as sandbox:
-        reader = SandboxedGit(sandbox, (await world.checkouts.snapshots.read("w", 0)).shared)
+        reader = SandboxedGit(sandbox)
         yield Agent(world, sandbox, await world.checkouts.open("w", sandbox.checkout, git=reader))
 
 

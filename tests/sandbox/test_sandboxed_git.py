@@ -31,7 +31,7 @@ async def running_agent(world, script, overlay_files=0, unsandboxed=False):
     async with await open_sandbox(Limits(), policy) as sandbox:
         assert sandbox.is_walled != unsandboxed
         tree = await world.checkouts.snapshots.read("w", 0)
-        git, overlay = SandboxedGit(sandbox, tree.shared), await mount_snapshot(sandbox, tree, None)
+        git, overlay = SandboxedGit(sandbox), await mount_snapshot(sandbox, tree, None)
         checkout = await world.checkouts.open("w", sandbox.checkout, 0, overlay, git)
         argv = ["sh", "-ec", f"{script}; echo done; cat"]
         session = await sandbox.start(argv, read_only=tree.shared, has_input=True)
@@ -79,7 +79,7 @@ def test_the_agent_s_settings_start_no_program_and_change_no_result(world):
         async with running_agent(world, script) as (checkout, git, _):
             assert [file.path for file in await find_side_work(checkout, ())] == ["b"]
             assert checkout.commits.messages == ["Two\n\nWhy"]
-            assert b"ran" not in (await git.run("ls /tmp", "", 1_000)).split()
+            assert b"ran" not in (await git.run("ls /tmp", "", 1_000, ())).split()
 
     asyncio.run(check())
 
@@ -107,7 +107,7 @@ def test_a_script_changes_no_file_and_its_output_is_limited(world):
     async def check():
         async with running_agent(world, ":") as (checkout, git, _):
             with pytest.raises(GitFailed, match="too large"):
-                await git.run("touch new || :; yes", "", 1_000)
+                await git.run("touch new || :; yes", "", 1_000, ())
             assert not (await checkout.collect()).edits
 
     asyncio.run(check())

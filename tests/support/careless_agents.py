@@ -191,7 +191,7 @@ class Story:
             tree, conflicts = await checkouts.snapshots.read("w", newest), {}
             overlay = await mount_snapshot(sandbox, tree, None)
             assert (overlay is not None) == bool(self.overlay_files)
-            reader = SandboxedGit(sandbox, tree.shared)
+            reader = SandboxedGit(sandbox)
             if draft is None:
                 checkout = await checkouts.open("w", sandbox.checkout, newest, overlay, reader)
             else:

@@ -79,7 +79,7 @@ class Project:
         async def run() -> ScriptRun:
             policy = self.preparations.policy.for_project(tree.clone)
             async with await open_sandbox(FOR_CHECKOUTS, policy) as sandbox:
-                git = SandboxedGit(sandbox, tree.shared)
+                git = SandboxedGit(sandbox)
                 checkout = await self.checkouts.checkouts.open("w", sandbox.checkout, git=git)
                 checkout.secrets = SharedSecrets(tree, policy.toolchains.shared_files)
                 async with AsyncExitStack() as stack:

@@ -14,7 +14,7 @@ class HostGit:
     checkout: Path
     runs: int = 0
 
-    async def run(self, script, stdin, limit):
+    async def run(self, script, stdin, limit, read_only):
         self.runs += 1
         result = await run_program_async(
             ["sh", "-ec", script],

@@ -13,7 +13,7 @@ import pygit2
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.isolation.checkouts.git_directory import current_branch, detached_head
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed, GitRunner
-from codeconvoy.workers.isolation.checkouts.shared_objects import History
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 
 _GIT_SECONDS = 60.0
@@ -89,10 +89,10 @@ class CommitGraph:
 class OwnCommits:
     """The commits of one checkout's program."""
 
-    def __init__(self, path: Path, git: GitRunner | None, history: History, snapshot: str) -> None:
-        """Begin with the history that `.git` was written with, and the commit of its snapshot."""
-        self._path, self._git, self._history = path, git, history
-        self.snapshot = snapshot
+    def __init__(self, path: Path, git: GitRunner | None, tree: SnapshotTree) -> None:
+        """Begin with the snapshot that `.git` was written for."""
+        self._path, self._git, self._history, self._shared = path, git, tree.history, tree.shared
+        self.snapshot = tree.commit()
         """The commit that stands for the checkout's snapshot."""
         self._replaced: dict[str, str] = {}
         """For each commit that a move has put on the program's branch, the commit that was there before."""
@@ -111,7 +111,7 @@ class OwnCommits:
             raise GitFailed("the checkout has no sandbox in which git could read it")
         try:
             async with asyncio.timeout_at(deadline):
-                return await self._git.run(script, stdin, limit)
+                return await self._git.run(script, stdin, limit, self._shared)
         except TimeoutError:
             raise GitFailed("git did not read it in time") from None
 

@@ -30,8 +30,10 @@ class GitFailed(Exception):
 class GitRunner(Protocol):
     """Runs shell scripts that call git in one checkout, also while its program is running."""
 
-    async def run(self, script: str, stdin: str, limit: int) -> bytes:
+    async def run(self, script: str, stdin: str, limit: int, read_only: Sequence[str]) -> bytes:
         """Return the script's output, which is untrusted. The caller sets a timeout.
+
+        `read_only` are the directories with the objects that the checkout borrows.
 
         Raises:
             GitFailed: the script has failed, or has printed more than `limit` bytes.
@@ -44,13 +46,11 @@ class SandboxedGit:
     """The `GitRunner` of a sandbox. Nothing that it starts can change the checkout's files."""
 
     sandbox: Sandbox
-    shared: Sequence[str]
-    """The directories with the objects that the checkout borrows."""
 
-    async def run(self, script: str, stdin: str, limit: int) -> bytes:
+    async def run(self, script: str, stdin: str, limit: int, read_only: Sequence[str]) -> bytes:
         try:
             session = await self.sandbox.start_beside(
-                ["/bin/sh", "-ec", script], GIT_VARIABLES, read_only=self.shared, directory=""
+                ["/bin/sh", "-ec", script], GIT_VARIABLES, read_only=read_only, directory=""
             )
         except Unavailable as error:  # the program may have used up the sandbox's processes
             raise GitFailed(f"git can't be started: {error.reason}") from error

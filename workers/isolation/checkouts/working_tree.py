@@ -28,7 +28,7 @@ class CheckoutFiles:
         self.secrets = SharedSecrets(tree)
         are_recorded = records_reads(path, time.time_ns())
         written, self.template, index = tree.write(path, overlay.layer if overlay else None)
-        self.commits = OwnCommits(path, git, tree.history, tree.commit())
+        self.commits = OwnCommits(path, git, tree)
         self.index = IndexChanges(tree.committed, index)
         self.known = KnownVersions(Reads(are_recorded))
         self.known.reads.watch(written)

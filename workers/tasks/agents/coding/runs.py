@@ -118,7 +118,7 @@ class AgentRuns:
             conflicts: Mapping[str, str] = {}
             is_strong = task.terms.consistency is Consistency.STRONG
             overlay = await mount_snapshot(sandbox, tree, prepared, needs_all_reads=is_strong)
-            git = SandboxedGit(sandbox, tree.shared)
+            git = SandboxedGit(sandbox)
             if draft is None:
                 checkout = await tools.checkouts.open(
                     task.workspace, sandbox.checkout, begun.snapshot, overlay, git

@@ -65,6 +65,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """Pauses move the job's deadlines. False in records from before that rule."""
     may_check_fresh: bool = False
     """The spec's `fresh_check` applies. False in records from before that setting."""
+    paces_goals: bool = False
+    """The budget limits how many goals work at once. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -180,21 +182,24 @@ class TaskDelayed(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallBegun"):
-    """A model is about to be called for a job with a budget. Written before the request is sent."""
+    """A model is about to be called for a job with a budget. Written before the request is sent, and again
+    with a higher estimate while it runs."""
 
     call_id: str
     task_id: str
     round: int
     worst: Amounts
     """The most that all attempts of the call can cost."""
+    estimate: Amounts | None = None
+    """What the call counts as if its worker dies before its next fact; None: its worst case."""
 
 
 class CallEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallEnded"):
-    """A model call has ended. Without this fact, the call counts at its worst-case cost."""
+    """A model call has ended. Without this fact, the call counts at its last estimate."""
 
     call_id: str
     spent: Amounts
-    """The cost of the call. An attempt with an unknown outcome counts at its worst-case cost."""
+    """The cost of the call. An attempt with an unknown outcome is estimated."""
     assumed: tuple[Assumed, ...] = ()
     """The parts of the cost that are estimates."""
 

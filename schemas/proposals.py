@@ -21,6 +21,9 @@ from codeconvoy.schemas.gate_records import (
 )
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.merge_rules import needs_check
+from codeconvoy.schemas.named_checks import (
+    ProjectCheck,
+)
 from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.votes import Approval, HeldProposal
 
@@ -62,7 +65,7 @@ class WorkspaceOpened(
     commit: str
     branch: str
     """The branch to which all changes are published."""
-    check: str = ""
+    check: ProjectCheck = ""
     """A command that decides whether the result is good; empty: none."""
     files: tuple[Listed, ...]
     part: int = 0
@@ -203,9 +206,11 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     reason: str = ""
     """The author's reason for that, also for findings that only the gate will make."""
     early_test_edits: tuple[str, ...] = ()
-    """Digests of the edits of tests that the author made before the check first failed."""
+    """Digests of the edits of tests and of the check that the author made before the check first failed."""
     changed_tests: tuple[str, ...] = ()
     """The tests that follow the code: their old versions fail, and they were edited before any failure."""
+    early_check_edits: tuple[str, ...] = ()
+    """The files of the check that the author has not edited again since the check first failed."""
 
     @property
     def start(self) -> int:
@@ -288,14 +293,16 @@ class LeftOut(_Record, frozen=True, kw_only=True):
 
 
 class DraftPart(_Record, frozen=True, kw_only=True):
-    """A part of a draft that is too large for one record. Joined, they are a StoredResult in MessagePack."""
+    """A part of a large draft or a checkpoint. Joined, they are a StoredResult or a delta, in MessagePack."""
 
     sha256: str
-    """The hash of the joined parts."""
+    """The hash of the whole draft in MessagePack."""
     number: int
     """Counts the parts, from 0."""
     count: int
     content: bytes
+    base: str = ""
+    """If set, the parts hold a delta from the draft with this hash."""
 
 
 class StoredResult(_Record, frozen=True, kw_only=True):

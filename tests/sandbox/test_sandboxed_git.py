@@ -8,7 +8,7 @@ import pytest
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed, SandboxedGit
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit, UnreadableCheckout
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
 from codeconvoy.workers.isolation.sandbox import sandbox as sandboxes
 from codeconvoy.workers.isolation.sandbox.limits import Limits
@@ -106,7 +106,7 @@ def test_what_git_cannot_read_is_named(world, damage, seconds, place, reason):
 def test_a_script_changes_no_file_and_its_output_is_limited(world):
     async def check():
         async with running_agent(world, ":") as (checkout, git, _):
-            with pytest.raises(GitFailed, match="too large"):
+            with pytest.raises(UnreadableCheckout, match="too large"):
                 await git.run("touch new || :; yes", "", 1_000, ())
             assert not (await checkout.collect()).edits
 

@@ -14,7 +14,7 @@ from codeconvoy.schemas.proposals import GIT_HEAD, MAX_PROPOSAL_BYTES
 from codeconvoy.workers.isolation.checkouts.blob_reader import BlobReader
 from codeconvoy.workers.isolation.checkouts.listing import Listing
 from codeconvoy.workers.isolation.checkouts.own_commits import OwnCommits
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import UnreadableCheckout
 from codeconvoy.workers.isolation.checkouts.shared_objects import WORK_BRANCH
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles
@@ -93,7 +93,7 @@ async def _find_unusable_head(commits: OwnCommits) -> str:
     try:
         if await commits.detached_at() in ("", commits.snapshot):
             return ""
-    except GitFailed as error:
+    except UnreadableCheckout as error:
         return str(error)
     return (
         "it is at an older commit or a base branch, which would undo later work: "

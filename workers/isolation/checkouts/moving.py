@@ -17,7 +17,7 @@ from codeconvoy.workers.isolation.checkouts.git_directory import (
 from codeconvoy.workers.isolation.checkouts.listing import Listing
 from codeconvoy.workers.isolation.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.isolation.checkouts.replacement import replace_files
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import UnreadableCheckout
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, Move, plan_move, with_edits
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles, updating
@@ -67,7 +67,7 @@ class Mover:
             # The old files would be taken for edits, and the way back would drop the changes of others.
             if not with_markers and await work.commits.detached_at():
                 return Moved(work.tree.number)
-        except GitFailed:  # collecting the edits reports it
+        except UnreadableCheckout:  # collecting the edits reports it
             return Moved(work.tree.number)
         for _ in range(_ATTEMPTS):
             moved = await self._try_to_move(number, with_markers=with_markers)

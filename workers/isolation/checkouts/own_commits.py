@@ -12,7 +12,7 @@ import pygit2
 
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.isolation.checkouts.git_directory import current_branch, detached_head
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed, GitRunner
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner, UnreadableCheckout
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 
@@ -108,18 +108,18 @@ class OwnCommits:
     async def run_git(self, script: str, stdin: str, limit: int, deadline: float) -> bytes:
         """Run a script as `GitRunner.run` does, until a time on the event loop's clock."""
         if self._git is None:
-            raise GitFailed("the checkout has no sandbox in which git could read it")
+            raise UnreadableCheckout("the checkout has no sandbox in which git could read it")
         try:
             async with asyncio.timeout_at(deadline):
                 return await self._git.run(script, stdin, limit, self._shared)
         except TimeoutError:
-            raise GitFailed("git did not read it in time") from None
+            raise UnreadableCheckout("git did not read it in time") from None
 
     async def read(self, deadline: float) -> CommitGraph:
         """Read the refs and commits.
 
         Raises:
-            GitFailed: git can't read them before this time on the event loop's clock.
+            UnreadableCheckout: git can't read them before this time on the event loop's clock.
         """
         with Directory(self._path) as directory:
             # git creates this folder with the first commit, branch or stash.
@@ -156,7 +156,7 @@ class OwnCommits:
         that lacks the snapshot. git runs only for a new commit on another branch than the first one.
 
         Raises:
-            GitFailed: git can't read the commits.
+            UnreadableCheckout: git can't read the commits.
         """
         history, repo = self._history, self._history.store.repo
         with Directory(self._path) as directory:

@@ -23,7 +23,7 @@ GIT_VARIABLES = {
 }
 
 
-class GitFailed(Exception):
+class UnreadableCheckout(Exception):
     """git can't read a checkout. The message is the reason."""
 
 
@@ -36,7 +36,7 @@ class GitRunner(Protocol):
         `read_only` are the directories with the objects that the checkout borrows.
 
         Raises:
-            GitFailed: the script has failed, or has printed more than `limit` bytes.
+            UnreadableCheckout: the script has failed, or has printed more than `limit` bytes.
         """
         ...
 
@@ -53,7 +53,7 @@ class SandboxedGit:
                 ["/bin/sh", "-ec", script], GIT_VARIABLES, read_only=read_only, directory=""
             )
         except Unavailable as error:  # the program may have used up the sandbox's processes
-            raise GitFailed(f"git can't be started: {error.reason}") from error
+            raise UnreadableCheckout(f"git can't be started: {error.reason}") from error
         try:
             await session.write(stdin.encode())
             session.close_stdin()
@@ -62,10 +62,10 @@ class SandboxedGit:
                 async for chunk in chunks:
                     output += chunk
                     if len(output) > limit:
-                        raise GitFailed("it is too large to be read")
+                        raise UnreadableCheckout("it is too large to be read")
             if await session.wait():
                 complaint = session.errors().decode(errors="replace").strip().rpartition("\n")[2]
-                raise GitFailed(f"git can't read it: {complaint[:MAX_QUOTE_CHARS]}")
+                raise UnreadableCheckout(f"git can't read it: {complaint[:MAX_QUOTE_CHARS]}")
             return bytes(output)
         finally:
             await asyncio.shield(session.kill())

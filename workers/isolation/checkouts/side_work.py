@@ -17,7 +17,7 @@ from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.git.trees import GIT_MODES
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.own_commits import CommitGraph
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitFailed
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import UnreadableCheckout
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.merge.object_store import ObjectStore, object_store
 from codeconvoy.workers.merge.sides import Sides
@@ -56,7 +56,7 @@ async def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> S
     deadline, room = asyncio.get_running_loop().time() + checkout.commits.timeout_seconds, _MAX_BYTES
     try:
         graph = await checkout.commits.read(deadline)
-    except GitFailed as error:
+    except UnreadableCheckout as error:
         return (_left_out(checkout, ".git", str(error)),)
     missing: dict[tuple[str, Entry | None], LeftOut] = {}
     for place, old, new in _ranges(graph):
@@ -64,7 +64,7 @@ async def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> S
             output = await checkout.commits.run_git(_SHOW_CHANGES, f"{old} {new}\n", room, deadline)
             room -= len(output)
             missing |= await asyncio.to_thread(_find_unapplied, checkout, edits, place, output)
-        except GitFailed as error:
+        except UnreadableCheckout as error:
             missing[place, None] = _left_out(checkout, place, str(error))
             if asyncio.get_running_loop().time() >= deadline:
                 break
@@ -98,7 +98,7 @@ def _parse_changes(output: bytes) -> Iterator[tuple[bytes, FileChange]]:
         if entry is None or entry.mode is Mode.SUBMODULE:
             return b""
         if entry.blob not in blobs:
-            raise GitFailed(f"its object {entry.blob} is missing or damaged")
+            raise UnreadableCheckout(f"its object {entry.blob} is missing or damaged")
         return blobs[entry.blob]
 
     for old_mode, new_mode, old_blob, new_blob, path in _CHANGE.findall(listing):
@@ -120,7 +120,7 @@ def _find_unapplied(
             path, both = change.path, base + (change.content or b"")
             # git prints a blob once, however many paths hold it.
             if (room := room - max(len(both), _MIN_CHANGE_BYTES)) < 0:
-                raise GitFailed("it is too large to be read")
+                raise UnreadableCheckout("it is too large to be read")
             if path not in secrets.paths and not _is_applied(checkout, edited.get(path), base, change):
                 patch = b"" if secrets.obstacle(path, both) else _patch(store, base, change)
                 missing[path, change.after] = _left_out(checkout, path, f"in {place}", patch)

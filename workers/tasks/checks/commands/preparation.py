@@ -1,0 +1,275 @@
+"""Runs a job's `prepare` command, and reuses its result while its tools and inputs are unchanged."""
+
+import asyncio
+import json
+import os
+import weakref
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from codeconvoy.schemas.errors import AgentError, DownloadFailed
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.workers.ecosystems.failures import NO_VERSIONS, transient_failure
+from codeconvoy.workers.isolation.checkouts.build_caches import WarmStart
+from codeconvoy.workers.isolation.checkouts.prepare_inputs import (
+    digest,
+    name_differences,
+    select_inputs,
+    versions,
+)
+from codeconvoy.workers.isolation.checkouts.prepare_writes import WriteFinder
+from codeconvoy.workers.isolation.checkouts.prepared import (
+    INPUTS,
+    OUTPUT,
+    Manifest,
+    Prepared,
+    measure,
+    store_files,
+)
+from codeconvoy.workers.isolation.checkouts.prepared_cache import PreparedCache
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
+from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
+from codeconvoy.workers.isolation.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
+from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
+from codeconvoy.workers.tasks.checks.commands.causes import find_cause, shorten
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
+from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
+
+RETRY_SECONDS = (2.0, 8.0)
+"""The pause before each further attempt after a failed download."""
+_MEGABYTE = 1024**2
+_EXCERPT_CHARS = 1000
+_FIRST_RUN = "this worker has no result of it for these tools"
+_FRESH_RUN = "a run from scratch reuses only downloads"
+_OTHER_EDITS = "its earlier result was made on other changes"
+
+
+class PrepareFailed(AgentError):
+    """A `prepare` has ended with an error."""
+
+    def __init__(self, command: str, exit_code: int, output: str) -> None:
+        self.command, self.exit_code, self.output = command, exit_code, output
+        super().__init__(self.describe(repr(command)))
+
+    def describe(self, subject: str) -> str:
+        """Return the failure in a sentence that begins with another name for the command."""
+        return f"{subject} has ended with status {self.exit_code}: {last_lines(self.output, _EXCERPT_CHARS)}"
+
+
+def outcome_of_prepare(error: AgentError) -> CommandOutcome:
+    """Return the outcome of a command whose `prepare` has failed.
+
+    Raises:
+        AgentError: the error itself, if the task is to be retried.
+    """
+    if error.retryable:
+        raise error
+    if isinstance(error, DownloadFailed):
+        cause = f"prepare failed: a download failed ({error.cause})"
+        return CommandOutcome.without(Prerequisite.DOWNLOAD, error.failure, cause, error.remedy)
+    cause = shorten(error.reason)
+    if isinstance(error, PrepareFailed):
+        cause = find_cause(last_lines(error.output, _EXCERPT_CHARS)) or f"exit status {error.exit_code}"
+    return CommandOutcome.without(Prerequisite.PREPARE, error.reason, f"prepare failed: {cause}")
+
+
+@dataclass(frozen=True, slots=True)
+class _Run:
+    """One run of a command."""
+
+    command: str
+    tree: SnapshotTree
+    directory: str
+    key: str
+    inputs: dict[str, str]
+    """The result of `select_inputs`."""
+    log: CommandLog
+
+    @property
+    def workspace(self) -> str:
+        """The workspace whose changes the command runs on; empty if it runs on a base commit."""
+        return self.tree.repositories.workspace if self.tree.committed.changes else ""
+
+    def may_use(self, result: Manifest) -> bool:
+        """Return whether the tree has all work of agents that a result was made on.
+
+        An install script may run any file, so one agent's rejected edit could otherwise affect the others.
+        """
+        return result.workspace in ("", self.workspace) and versions(self.tree, result.edits) == result.edits
+
+
+class Preparations:
+    """Runs `prepare` commands, in a sandbox with the web and without keys."""
+
+    def __init__(
+        self, cache: Path, policy: SandboxPolicy = STRICT, megabytes: int = PREPARED_MEGABYTES
+    ) -> None:
+        """Keep up to `megabytes` of results in the worker's cache, which several processes may use."""
+        self.policy = policy
+        """A result only works in a sandbox with the policy under which it was made."""
+        self._cache = PreparedCache(cache / "prepared", megabytes * _MEGABYTE)
+        self.passes = cache / "passes"
+        """The directory of `CommandPasses`."""
+        self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
+
+    async def get(
+        self,
+        command: str,
+        tree: SnapshotTree,
+        *,
+        directory: str = "",
+        log: CommandLog | None = None,
+        inputs: Sequence[str] = (),
+        fresh: bool = False,
+    ) -> Prepared:
+        """Return what a command makes of a snapshot.
+
+        Args:
+            command: a line for /bin/sh.
+            tree: the snapshot.
+            directory: the folder that the command starts in.
+            log: receives the whole output, also that of a reused run.
+            inputs: the job's `prepare_inputs`.
+            fresh: run the command even if there is a result.
+
+        Raises:
+            DownloadFailed: the command has failed because of the network, and retries have not helped.
+            PrepareFailed: the command has failed.
+            AgentError: its result can't be stored.
+            Unavailable: there is no sandbox here.
+        """
+        log = log or CommandLog()
+        key = self.key(command, tree, directory)
+        selected = await asyncio.to_thread(select_inputs, command, inputs, directory, tree)
+        run = _Run(command, tree, directory, key, selected, log)
+        # Agents that start together wait for one run. Checks of different edits don't wait for each other.
+        async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
+            found = None if fresh else await asyncio.to_thread(self._find, run)
+            if found is None:
+                await log.announce_prepare(
+                    _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
+                )
+                made = await self._make_with_retries(run)
+                await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, made.manifest))
+                return made
+        log.write(await asyncio.to_thread((found.directory / OUTPUT).read_bytes))
+        log.note("[reused: none of its inputs has changed]")
+        return found
+
+    async def warm_start(
+        self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""
+    ) -> WarmStart:
+        """Return the build caches for a snapshot. `prepared` is the command's result, if there is one."""
+        return await WarmStart.find(self._cache, self.key(command, tree, directory), tree, prepared)
+
+    def key(self, command: str, tree: SnapshotTree, directory: str) -> str:
+        """Return a hash of a command, its repository, and all that a sandbox shows it of this machine."""
+        return digest(
+            command,
+            directory,
+            tree.repositories.source.repo.path,
+            self.policy.for_project(tree.clone).toolchains.fingerprint(),
+            self.policy.unsandboxed,
+        )
+
+    def _find(self, run: _Run) -> Prepared | None:
+        inputs = digest(run.inputs)
+        return self._cache.find(run.key, lambda result: result.inputs == inputs and run.may_use(result))
+
+    def _explain(self, run: _Run) -> str:
+        """Return why no result can be reused."""
+        latest = self._cache.find(run.key, run.may_use) or self._cache.find(run.key, lambda result: True)
+        if latest is None:
+            return _FIRST_RUN
+        paths = name_differences(json.loads((latest.directory / INPUTS).read_text()), run.inputs)
+        return f"it depends on {paths}, which changed" if paths else _OTHER_EDITS
+
+    async def _make_with_retries(self, run: _Run) -> Prepared:
+        older = await asyncio.to_thread(self._cache.find, run.key, run.may_use)
+        for attempt, seconds in enumerate(RETRY_SECONDS, 2):
+            try:
+                return await self._make(replace(run, log=CommandLog(run.log.write)), older)
+            except DownloadFailed as error:
+                attempts = f"attempt {attempt} of {len(RETRY_SECONDS) + 1}"
+                await run.log.announce_prepare(
+                    f"a download failed ({error.cause}); {attempts} in {seconds:.0f} s"
+                )
+            await asyncio.sleep(seconds)
+        return await self._make(replace(run, log=CommandLog(run.log.write)), older, is_last=True)
+
+    async def _make(self, run: _Run, older: Prepared | None, is_last: bool = False) -> Prepared:
+        """Run the command on a fresh checkout, with the downloads of an earlier run."""
+        tree = run.tree
+        limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
+        async with sandbox_for(tree, self.policy, limits, run.log) as project:
+            sandbox = project.sandbox
+            await sandbox.in_thread(partial(tree.write, is_aged=False), sandbox.checkout)
+            if older is not None:
+                await older.install_downloads(sandbox)
+            finder = await sandbox.in_thread(WriteFinder, sandbox.checkout, tree)
+            await self._execute(run, project, is_last)
+            await sandbox.in_thread(sandbox.remove_shared_files)
+            try:
+                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older)
+            except OSError as error:
+                raise AgentError(
+                    f"the result of {run.command!r} can't be stored: {error.strerror}"
+                ) from error
+
+    async def _execute(self, run: _Run, project: ProjectSandbox, is_last: bool) -> None:
+        forwarding = Forwarding(project.sandbox)
+        try:
+            variables = await forwarding.to_internet(self.policy.refused)
+            outcome = await project.run(run.command, variables, directory=run.directory)
+        finally:
+            await forwarding.close()
+        if outcome.has_passed:
+            return
+        notes = [f"codeconvoy: {note}" for note in (*self.policy.toolchains.problems, *forwarding.failures)]
+        for note in notes:
+            run.log.note(note)
+        output = "\n".join((outcome.output, *notes))
+        transient = "" if outcome.timed_out else transient_failure(output)
+        if is_last and transient == NO_VERSIONS:
+            # An edit may have named the package, so the failure is not put down to the network.
+            doubt = "Retries did not help: either there is no such package, or the package index is down"
+            output, transient = f"{output}\n{doubt}", ""
+        failure = PrepareFailed(run.command, outcome.exit_code, output)
+        raise DownloadFailed(failure.reason, transient) if transient else failure
+
+    def _store(self, run: _Run, root: Path, finder: WriteFinder, older: Prepared | None) -> Prepared:
+        changed, written = finder.finish()
+        paths = [
+            *(f"{CHECKOUT}/{path}" for path in written),
+            *(f"{HOME}/{name}" for name in os.listdir(root / HOME)),
+        ]
+        sizes = {path: measure(root / path) for path in paths}
+        if (size := sum(sizes.values())) > self._cache.max_bytes:
+            raise AgentError(
+                f"{run.command!r} has written {size // _MEGABYTE} MB, more than the cache holds. "
+                "Raise CONVOY_PREPARED_MEGABYTES"
+            )
+
+        def write(directory: Path) -> None:
+            store_files(root, sizes, directory, older, finder.begun_ns)
+            (directory / OUTPUT).write_bytes(run.log.content())
+            (directory / INPUTS).write_text(json.dumps(run.inputs))
+
+        manifest = Manifest(
+            digest(run.inputs),
+            changed,
+            size,
+            has_generated_files=any(os.path.basename(path) != "Cargo.lock" for path in written),
+            workspace=run.workspace,
+            edits=versions(run.tree, run.tree.edited),
+        )
+        return self._cache.add(run.key, manifest, write)
+
+
+def _is_replaced_by(new: Manifest, old: Manifest) -> bool:
+    """Return whether a result is superseded. One that more trees may use than the new one is not."""
+    return (old.inputs, old.workspace, bool(old.edits)) == (new.inputs, new.workspace, bool(new.edits))

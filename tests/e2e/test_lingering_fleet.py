@@ -158,6 +158,29 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert has_ended(fleet) and user.fleet() is None
 
 
+def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
+    user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="red", TMUX_PANE="%1")
+    [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
+    user.run_goal("echo $COLOUR > second.txt", COLOUR="blue", TMUX_PANE="%2")
+    warning = " ".join(user.shown.decode().partition("their values of:")[2].split())
+    assert warning.startswith("toolchains and shared files, COLOUR."), user.shown
+    assert "+red" in git(user.repository, "log", "--all", "-p", "--", "second.txt")
+    assert not has_ended(agent)
+    user.script(*CONVOY, "down")
+
+
+def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
+    up = user.type("up", "--no-view", "--roles", "script", STAGE="red", ONLY_THERE="1")
+    shown = user.shown
+    until(lambda: b"The fleet is up" in shown, lambda: repr(shown), 300)
+    workers = user.processes("script")
+    user.run_goal("echo 1 > one.txt", STAGE="blue", ONLY_HERE="1")
+    assert b"their values of: STAGE." in user.shown
+    assert user.processes("script") == workers and up.poll() is None
+    user.script(*CONVOY, "down")
+    assert up.wait(WAIT_SECONDS) == 0 and not (user.data / "fleet.sock").exists()
+
+
 def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
     user.script("-c", CLIENT, CONVOY_LINGER_SECONDS="2")
     fleet = user.fleet()
@@ -168,6 +191,7 @@ def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(use
 def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     assert user.type("jobs").wait(300) == 0
     fleet = user.fleet()
+    assert user.processes("projector") and not user.processes("orchestrator") | user.processes("runner")
     assert user.type("clean").wait(300) == 0, user.shown
     assert has_ended(fleet) and user.fleet() is None
 

@@ -1,14 +1,16 @@
-"""Hashes of all that the processes of a fleet read once, when they start.
+"""The fingerprint of a local fleet: a hash of everything that its workers read once, when they start.
 
-A command sends its own with each lease. So a fleet on demand knows which processes it has to replace.
+A command sends the fingerprint of its own shell. If the fleet's differs, an idle fleet restarts its workers.
+Otherwise, the command names the differences in a warning.
 """
 
 import os
+import re
 import secrets
 import site
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, astuple, replace
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict, astuple
 from hashlib import sha256
 from pathlib import Path
 
@@ -16,73 +18,74 @@ from codeconvoy import orchestrator, schemas, workers
 from codeconvoy.orchestrator.fleet.accounts import account_named, default_account
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.processes.component_kinds import READERS
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.providers.servers import Account
+from codeconvoy.workers.roles.registry import load_roles
 
-VERSION, PATH, ENVIRONMENT = "version of codeconvoy", "PATH", "environment"
-SHARED = "earlier shared files and variables"
-ROLE, SIZE, TOKEN = "key or definition of role ", "concurrency of role ", "token of role "
-"""The names of these parts end with that of a role."""
-_OF_THE_SHELL = frozenset({"_", "PWD", "OLDPWD", "SHLVL", "COLUMNS", "LINES", "CONVOY_PARALLEL"})
-_OF_THE_FLEET = {"kafka", "kafka_options", "redis", "prefix", "partitions", "schema_registry"}
+VERSION, ROLES, TOOLS = "version of codeconvoy", "role definitions", "toolchains and shared files"
+SIZE, TOKENS, DIRECTORY = "concurrency", "expiring tokens", "working directory"
+_IGNORED_VARIABLE = re.compile(
+    r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|WINDOW(ID)?|STY|GPG_TTY|SSH_(TTY|CLIENT|CONNECTION)|XDG_SESSION_ID"
+    r"|(TERM|TMUX|ITERM|KITTY|KONSOLE|WEZTERM|ALACRITTY|GNOME_TERMINAL|VSCODE|WT|ZELLIJ)(_\w+)?"
+    r"|CONVOY_(PARALLEL|DATA|NOTIFY|LINGER_SECONDS|BOARD_TOKEN)"
+)
+"""Variables that differ between two terminals of one user, or that only commands read."""
+_SERVICE_SETTINGS = {"kafka", "kafka_options", "redis", "prefix", "partitions", "schema_registry"}
 
-Fingerprints = Mapping[str, str]
+Fingerprint = Mapping[str, str]
 """A hash for each part, by the name that users are shown."""
 
 
-def fleet_fingerprint(settings: Settings) -> str:
-    """Return the hash of what can't change while a broker and a Redis run."""
-    return _hash(_version(), settings.model_dump(include=_OF_THE_FLEET), settings.cache.absolute())
+def fleet_identity(settings: Settings) -> str:
+    """Hash the code and the settings that only a new fleet can change, with a new broker and Redis."""
+    return _hash(_version(), settings.model_dump(include=_SERVICE_SETTINGS), settings.cache.absolute())
 
 
-def process_fingerprints(settings: Settings, components: Sequence[str]) -> Fingerprints:
-    """Return the hashes for processes with these components. Those that only fold the logs depend on none.
+def take_fingerprint(settings: Settings) -> Fingerprint:
+    """Return the fingerprint of the workers that this process would start.
 
     Raises:
         BadInput: the roles can't be loaded.
     """
-    if set(components) <= set(READERS):
-        return {}
     from codeconvoy.workers.roles.sandboxes import toolchains_of  # commands that only read don't load this
 
-    roles, tools = roles_of(settings.model_copy(update={"parallel": 0})), toolchains_of(settings.sandbox)
-    variables = sorted(item for item in os.environ.items() if item[0] not in _OF_THE_SHELL)
-    given = settings.model_dump(exclude={"parallel", "data"})
-    found = {
+    roles, tools = roles_of(settings), toolchains_of(settings.sandbox)
+    accounts = [account for role in roles.values() for account in _accounts(role, settings)]
+    parts: dict[str, object] = {
         VERSION: _version(),
-        PATH: _hash(os.environ.get("PATH")),
-        SHARED: _hash([astuple(file) for file in tools.shared_files], sorted(tools.variables.items())),
-        ENVIRONMENT: _hash(variables, given, Path.cwd(), roles, tools.fingerprint(), asdict(tools)),
+        ROLES: load_roles(settings.roles),
+        TOOLS: (tools.fingerprint(), asdict(tools)),
+        SIZE: [role.concurrency for role in roles.values()],
+        DIRECTORY: Path.cwd(),
     }
-    for name in roles.keys() & components:
-        accounts = list(_accounts(roles[name], settings))
-        found[ROLE + name] = _hash(replace(roles[name], concurrency=1), *map(astuple, accounts))
-        found[SIZE + name] = _hash(max(roles[name].concurrency, settings.parallel))
-        # A worker keeps what it has got from a helper, a cloud's login or a file, and that may have changed.
-        if any(one.source or one.tls.certificate for one in accounts):
-            found[TOKEN + name] = secrets.token_hex()
-    return found
+    parts |= {name: value for name, value in os.environ.items() if not _IGNORED_VARIABLE.fullmatch(name)}
+    for name in {account.name for account in accounts if account != Account(account.name)}:
+        parts[f"key or server for {name}"] = [
+            astuple(account) for account in accounts if account.name == name
+        ]
+    # A worker keeps what it has got from a helper, a cloud's login or a file, and that may have changed.
+    if any(account.source or account.tls.certificate for account in accounts):
+        parts[TOKENS] = secrets.token_hex()
+    # JSON can't hold the name of a variable that is not UTF-8.
+    return {name.encode(errors="replace").decode(): _hash(value) for name, value in parts.items()}
 
 
-def fingerprints_of(components: Collection[str], all_parts: Fingerprints) -> Fingerprints:
-    """Return the hashes on which a process depends: those of other processes' roles are left out."""
-    kinds = (ROLE, SIZE, TOKEN)
-    own = {kind + name for kind in kinds for name in components}
-    return {part: value for part, value in all_parts.items() if part in own or not part.startswith(kinds)}
+def differences(first: Fingerprint, second: Fingerprint) -> frozenset[str]:
+    """Return the names of the parts that differ, or that only one fingerprint has."""
+    return frozenset(name for name, _ in first.items() ^ second.items())
 
 
-def changed_parts(old: Fingerprints, new: Fingerprints) -> set[str]:
-    """Return the names of the parts that both have, and that differ."""
-    return {name for name in old.keys() & new.keys() if old[name] != new[name]}
+def merge_fingerprints(first: Fingerprint, second: Fingerprint) -> Fingerprint:
+    """Return the fingerprint of a fleet with workers of both. Where they differ, it matches no shell."""
+    return {**first, **dict.fromkeys(differences(first, second), "")}
 
 
 def _accounts(role: Role, settings: Settings) -> Iterator[Account]:
-    for _, one in role.by_provider():
-        if account := default_account(one, settings, os.environ):
+    for _, provider in role.by_provider():
+        if account := default_account(provider, settings, os.environ):
             yield account
-        if "key" in one.options:
-            yield account_named(one.options["key"], settings, os.environ)
+        if "key" in provider.options:
+            yield account_named(provider.options["key"], settings, os.environ)
 
 
 def _version() -> str:

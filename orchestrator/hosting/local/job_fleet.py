@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Seque
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import partial
 
 from redis.exceptions import RedisError
 
@@ -24,9 +25,16 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import outdated_shares, presence_of, running_workers
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.fingerprints import PATH, ROLE, SHARED, SIZE, VERSION
+from codeconvoy.orchestrator.hosting.local.fingerprints import (
+    DIRECTORY,
+    SIZE,
+    TOKENS,
+    TOOLS,
+    take_fingerprint,
+)
 from codeconvoy.orchestrator.hosting.local.leases import (
     Say,
+    compare_with_foreground,
     has_history,
     has_standing_fleet,
     is_on_demand,
@@ -38,12 +46,13 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.budget import limits_money
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.agents.coding.subscriptions import NOTICE, warn_of_login
 
+_NAMED_DIFFERENCES = 8
 MOCK_WARNING = (
     "Warning: this job runs on a mock broker, which forgets everything when it stops. "
     "Only the branch will remain: `convoy why` and `convoy retry` will not work afterwards."
@@ -82,10 +91,10 @@ def preview_here(settings: Settings, job: JobSpec, say: Say, *, runs_here: bool 
         warn_of_login(known[name])
         try:
             check_declared(known[name], credentials)
-        except BadInput as bad:
+        except BadInput as error:
             if runs_here:
                 raise
-            say(f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {bad}")
+            say(f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {error}")
     return looked
 
 
@@ -153,50 +162,47 @@ def fleet_for_job(
 
     Raises:
         BadInput: a role can't run on this machine.
-        Unavailable: the fleet does not start, or is busy with outdated workers.
+        Unavailable: the fleet does not start.
     """
     if has_standing_fleet(settings):
+        if not (settings.kafka and settings.redis):  # otherwise they may name another fleet
+            # `report_outdated_shares` names each shared file and variable.
+            outdated = compare_with_foreground(settings, say) - {TOOLS, *settings.sandbox.variables}
+            warn_of_outdated(outdated, say, "`convoy up` has started the workers", "restart `convoy up`")
         _report_capacity(settings, roles, parallel, say)
         yield FleetKind.STANDING
         return
     sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
-    workers, had_fleet = (*SERVICE_ROLES, *roles), is_on_demand(settings)
-    if not had_fleet:
-        _check_roles(settings, roles)
-    with ExitStack() as leases:
-        if has_history(settings) or settings.kafka:
-            grant = leases.enter_context(lease(sized, tuple(FOLDS), say, lingers=lingers, upcoming=workers))
-            if grant is not None:
-                check_outdated(grant.outdated, say, is_strict=lingers)
-                if starting := [role for role in roles if role not in grant.running]:
-                    if had_fleet:  # a running worker has checked its role, which may take seconds
-                        _check_roles(settings, starting)
-                    _report_resumed(settings, starting, say)  # before a worker could spend money on them
-                leases.enter_context(lease(sized, (*FOLDS, *workers), say, is_prepared=True))
-        elif grant := leases.enter_context(lease(sized, (*FOLDS, *workers), say, lingers=lingers)):
-            check_outdated(grant.outdated, say, is_strict=lingers)
-        if grant is None:
+    hold = partial(lease, sized, say=say, lingers=lingers, fingerprint=take_fingerprint(sized))
+    may_have_jobs = has_history(settings) or settings.kafka
+    with ExitStack() as stack:
+        # Checking a role may take seconds, and a worker that stays has done it.
+        grant = stack.enter_context(hold(())) if is_on_demand(settings) else None
+        starting = [role for role in roles if grant is None or role not in grant.running]
+        _check_roles(settings, starting)
+        if (grant := stack.enter_context(hold((*FOLDS, *SERVICE_ROLES, *roles)))) is None:
             yield FleetKind.STANDING
             return
-        _report_capacity(settings, [role for role in roles if SIZE + role in grant.outdated], parallel, say)
+        if may_have_jobs and starting:
+            _report_resumed(settings, starting, say)
+        warn_of_outdated(grant.outdated, say, "another job or a board uses the workers", "let that one end")
+        if SIZE in grant.outdated:
+            _report_capacity(settings, set(roles) - set(starting), parallel, say)
         if is_mock := find_connection(settings).embedded:
             say(MOCK_WARNING)
         yield FleetKind.MOCK if is_mock else FleetKind.ON_DEMAND
 
 
-def check_outdated(outdated: Collection[str], say: Say, *, is_strict: bool) -> None:
-    """Report how the workers that another job keeps running differ from those that this one would get.
-
-    Raises:
-        Unavailable: `is_strict` is set, and they have another version, key or role.
-    """
-    grave = sorted(part for part in outdated if part == VERSION or part.startswith(ROLE))
-    if grave and is_strict:
-        reason = f"another job or board is using its workers, which have an earlier {', '.join(grave)}"
-        raise Unavailable("fleet", reason, "Wait for that one's end, or stop it: convoy down")
-    # Tools such as fnm give each terminal a PATH of its own, and both must be able to run jobs.
-    if shown := grave + [part for part in (PATH, SHARED) if part in outdated]:
-        say(f"Warning: another job is using the fleet's workers, so they keep their {', '.join(shown)}")
+def warn_of_outdated(outdated: Collection[str], say: Say, cause: str, remedy: str) -> None:
+    """Name the parts of the fingerprint that a job does not get from this shell, variables last."""
+    names = sorted(set(outdated) - {SIZE, TOKENS, DIRECTORY}, key=lambda name: (" " not in name, name))
+    if len(names) > _NAMED_DIFFERENCES:
+        names[_NAMED_DIFFERENCES:] = [f"and {len(names) - _NAMED_DIFFERENCES} more"]
+    if names:
+        say(
+            f"Warning: {cause}, so this job runs with their values of: {', '.join(names)}.\n"
+            f"To use those of this shell, cancel the job, {remedy}, and submit the job again"
+        )
 
 
 async def submit_job(
@@ -207,7 +213,7 @@ async def submit_job(
     await check_partitions(fleet.bus, fleet.topics)
     async for line in server_lines(fleet, looked.spec, is_own_fleet=is_starting):
         say(line)
-    if not is_starting:  # a fleet on demand has compared its fingerprints
+    if not is_starting:  # a fleet on demand has compared its fingerprint
         await report_outdated_shares(fleet, looked.spec, say)
     return await submit(fleet, looked.submitted, is_starting=is_starting, key=key)
 

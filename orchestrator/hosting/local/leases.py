@@ -29,7 +29,7 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up, open_lock
-from codeconvoy.orchestrator.hosting.local.fingerprints import fleet_fingerprint, process_fingerprints
+from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprint, fleet_identity, take_fingerprint
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.schemas import decoding
@@ -43,6 +43,7 @@ START_SECONDS = 600.0
 STOP_SECONDS = 120.0
 LOCK = "own-fleet.lock"
 """A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
+SOCKET = "fleet.sock"
 _POLL_SECONDS = 0.1
 _QUIET_SECONDS = 30.0
 
@@ -50,7 +51,7 @@ Say = Callable[[str], None]
 
 
 class LeaseRequest(msgspec.Struct, frozen=True):
-    """The components that a command needs."""
+    """The components that a command needs. The fleet may be of another release, so keep the JSON keys."""
 
     components: tuple[str, ...]
     environment: dict[bytes, bytes]
@@ -62,12 +63,10 @@ class LeaseRequest(msgspec.Struct, frozen=True):
     """How long the fleet shall stay after this lease, and after that job."""
     directory: bytes = b""
     """The working directory for components that don't run yet."""
-    fleet: str | None = ""
-    """An idle fleet that was started with another fingerprint stops instead of answering. None fits all."""
-    fingerprints: dict[str, str] = {}
-    """Processes that were started with other ones are replaced, unless another job uses the fleet."""
-    upcoming: tuple[str, ...] = ()
-    """Components that a later request will ask for. Their processes load now, and do nothing until then."""
+    identity: str | None = msgspec.field(default="", name="fleet")
+    """An idle fleet with another `fleet_identity` stops instead of answering. None matches every fleet."""
+    fingerprint: Fingerprint = msgspec.field(default_factory=dict, name="fingerprints")
+    """If the fleet's differs, its workers are restarted, unless a job needs them. Empty: any workers do."""
 
     @property
     def variables(self) -> dict[str, str]:
@@ -75,14 +74,9 @@ class LeaseRequest(msgspec.Struct, frozen=True):
         return {os.fsdecode(key): os.fsdecode(value) for key, value in self.environment.items()}
 
     @property
-    def all_components(self) -> frozenset[str]:
-        """The components that it needs now or later."""
-        return frozenset((*self.components, *self.upcoming))
-
-    @property
     def has_roles(self) -> bool:
         """Whether it asks for workers with agents."""
-        return not self.all_components <= {*FOLDS, *SERVICE_ROLES}
+        return not set(self.components) <= {*FOLDS, *SERVICE_ROLES}
 
 
 class LeaseGrant(msgspec.Struct, frozen=True):
@@ -93,7 +87,7 @@ class LeaseGrant(msgspec.Struct, frozen=True):
     failure: tuple[str, str] | None = None
     """Reason and remedy, if a requested component did not start."""
     outdated: frozenset[str] = frozenset()
-    """The fingerprints in which processes differ that could not be replaced."""
+    """The parts of the fingerprint that differ, if the workers could not be restarted."""
     linger_seconds: float = 0
     """How long the fleet will stay after this lease."""
     stops_in_seconds: float | None = None
@@ -107,7 +101,7 @@ def socket_address(data: Path) -> Iterator[str]:
     directory = os.open(data, os.O_RDONLY)
     try:
         short = Path(f"/proc/self/fd/{directory}")
-        yield str((short if short.exists() else data) / "fleet.sock")
+        yield str((short if short.exists() else data) / SOCKET)
     finally:
         os.close(directory)
 
@@ -146,14 +140,13 @@ def lease(
     job_id: str = "",
     *,
     lingers: bool = False,
-    upcoming: Sequence[str] = (),
-    is_prepared: bool = False,
+    fingerprint: Fingerprint | None = None,
 ) -> Iterator[LeaseGrant | None]:
     """Keep a fleet with these components running, after starting it if necessary.
 
     Yields None if there is a standing fleet, which needs no lease. With a `job_id`, the fleet also runs
     until that job has ended. If it `lingers`, it stays for CONVOY_LINGER_SECONDS after that.
-    The `upcoming` components are prepared for a later lease, which `is_prepared` then marks.
+    If workers are asked for, the `fingerprint` defaults to that of this process.
 
     Raises:
         Unavailable: the fleet or one of the components does not start.
@@ -165,16 +158,16 @@ def lease(
             require_linux("A local fleet")
         connection, process = _connect_or_start(settings, say)
         if request is None:  # made while the fleet starts
-            compared = () if is_prepared else (*components, *upcoming)
+            if fingerprint is None:
+                fingerprint = {} if set(components) <= set(READERS) else take_fingerprint(settings)
             request = LeaseRequest(
                 tuple(components),
                 _environment(settings),
                 job_id,
                 settings.linger_seconds if lingers else 0,
                 os.getcwdb(),
-                fleet_fingerprint(settings),
-                dict(process_fingerprints(settings, compared)),
-                tuple(upcoming),
+                fleet_identity(settings),
+                fingerprint,
             )
         if connection is not None:
             with connection:
@@ -218,11 +211,21 @@ def join(settings: Settings, say: Say) -> Iterator[LeaseGrant | None]:
     while is_on_demand(settings):
         if (connection := _connect(settings.data)) is not None:
             with connection:
-                if (grant := _ask(connection, LeaseRequest((), {}, fleet=None), wait)) is not None:
+                if (grant := _ask(connection, LeaseRequest((), {}, identity=None), wait)) is not None:
                     yield grant
                     return
         wait.pause()  # it is starting or stopping
     yield None
+
+
+def compare_with_foreground(settings: Settings, say: Say) -> frozenset[str]:
+    """Return the parts of this process's fingerprint that differ in the `convoy up` of this directory."""
+    if (connection := _connect(settings.data)) is None:  # none runs, or it is of an earlier release
+        return frozenset()
+    with connection:
+        request = LeaseRequest((), {}, identity=None, fingerprint=take_fingerprint(settings))
+        grant = _ask(connection, request, _Wait(settings.data, say))
+    return grant.outdated if grant else frozenset()
 
 
 def linger_left(settings: Settings, say: Say) -> float | None:
@@ -242,7 +245,7 @@ def stop_lingering(settings: Settings, say: Say) -> None:
     while is_locked(settings.data / LOCK):
         if (connection := _connect(settings.data)) is not None:
             with connection:
-                if _ask(connection, LeaseRequest((), {}, fleet=""), wait) is not None:
+                if _ask(connection, LeaseRequest((), {}, identity=""), wait) is not None:
                     return  # it is in use
         wait.pause()
 
@@ -287,7 +290,7 @@ def _connect_or_start(
     settings: Settings, say: Say
 ) -> "tuple[socket.socket | None, subprocess.Popen[bytes] | None]":
     """Return a connection to the fleet, if one can be had now, and its process, if this call started it."""
-    if (connection := _connect(settings.data)) is not None:
+    if is_on_demand(settings) and (connection := _connect(settings.data)) is not None:
         return connection, None
     with open_lock(settings.data, LOCK) as own:
         if is_up(settings.data) or not lock(own):
@@ -302,11 +305,11 @@ def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket
     from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
 
     say("No fleet is running here. Starting one…")
-    broker, places = "kafka", service_paths(settings)
+    broker, paths = "kafka", service_paths(settings)
     # The download happens here, where the terminal is.
-    is_settled = settings.kafka or (places.has_local_logs and has_jars(places.cache)) or places.uses_docker()
-    if not is_settled and isinstance(lacking := fetch_local_kafka(places), str):
-        say(lacking)
+    is_chosen = settings.kafka or (paths.has_local_logs and has_jars(paths.cache)) or paths.uses_docker()
+    if not is_chosen and isinstance(problem := fetch_local_kafka(paths), str):
+        say(problem)
         broker = "embedded"
     argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)
     log = _log(settings.data)
@@ -357,11 +360,11 @@ def _log(data: Path) -> Path:
 
 
 def _why_it_ended(log: Path) -> tuple[str, str]:
-    """Reason and remedy, as the fleet has printed them, else its last line."""
-    said = log.read_text(errors="replace")
-    errors: list[tuple[str, str]] = re.findall(r"^Error: (.+)\nRemedy: (.+)$", said, re.MULTILINE)
+    """Return the reason and the remedy that the fleet has printed, or else its last line."""
+    output = log.read_text(errors="replace")
+    errors: list[tuple[str, str]] = re.findall(r"^Error: (.+)\nRemedy: (.+)$", output, re.MULTILINE)
     if errors:
         return errors[-1]
     if full := find_full_disk([log.parent.parent.absolute()]):  # then its log may be empty
         return full.reason, "Make room, or set CONVOY_DATA"
-    return (said.strip().splitlines() or ["it ended at once"])[-1], f"See {log}, or run `convoy up`"
+    return (output.strip().splitlines() or ["it ended at once"])[-1], f"See {log}, or run `convoy up`"

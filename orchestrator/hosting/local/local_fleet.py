@@ -1,7 +1,4 @@
-"""A whole fleet on this machine, with its broker and Redis.
-
-`convoy up` and the demo are made of this.
-"""
+"""The parts of a local fleet: its broker and Redis, its topics, and the commands of its processes."""
 
 import hashlib
 import os
@@ -9,7 +6,6 @@ import socket
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -53,20 +49,20 @@ PLACES = (Path(), Path("fleet"))
 def fleet_services(
     data: Path, roles: Sequence[str], workers: int, *, separate: bool = False
 ) -> list[Service]:
-    """Return the processes of a fleet: one for all that decides, and `workers` with a worker of each role.
+    """Return the processes of a fleet: one for the folds, and `workers` with a worker of each role.
 
-    They are two at least, so that a merge or a parser that computes never holds up what decides. With
-    `separate` each component has a process of its own.
+    Workers never share a process with the folds, so a long merge or parse can't delay a decision. With
+    `separate`, each component has a process of its own.
     """
     service = partial(local_service, data)
     shares = [(*(SERVICE_ROLES if number == 0 else ()), *roles) for number in range(workers)]
     if separate:
-        found = [service(kind, (kind,), stage, 0) for kind, stage in FOLDS.items()]
-        return found + [
+        folds = [service(kind, (kind,), stage, 0) for kind, stage in FOLDS.items()]
+        return folds + [
             service(role, (WORKER, role), 0, number) for number, share in enumerate(shares) for role in share
         ]
-    found = [service("core", ("host", *FOLDS), 1, 0)]
-    return found + [service("workers", ("host", *share), 0, number) for number, share in enumerate(shares)]
+    folds = [service("core", ("host", *FOLDS), 1, 0)]
+    return folds + [service("workers", ("host", *share), 0, number) for number, share in enumerate(shares)]
 
 
 def local_service(data: Path, name: str, arguments: Sequence[str], stage: int, number: int) -> Service:
@@ -106,44 +102,26 @@ def service_paths(settings: Settings) -> ServicePaths:
     return ServicePaths(settings.data.resolve(), settings.cache.resolve(), compose)
 
 
-@dataclass(frozen=True, slots=True)
-class LaunchedServices:
-    """A broker and a Redis whose addresses are known. The broker may still be starting."""
-
-    connection: Connection
-    wait_until_ready: Callable[[Callable[[], bool]], None]
-    """Waits until both answer, and shows them to commands. Its argument returns whether to give up."""
-
-
 def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack: ExitStack) -> Connection:
     """Start broker and Redis, and keep them running. Both are stopped, Redis first, when the stack unwinds.
 
     Args:
-        settings: where they are, or where to start them.
-        force: which broker; empty: the best that is there.
-        say: is told which were chosen and what that means, and of their outages.
-        stack: holds what has to be undone.
+        settings: the addresses of running servers, or the directory in which to start them.
+        force: the kind of broker; empty: the best one available.
+        say: is called with the choice of servers, and with their outages.
+        stack: gets the callbacks that stop the servers.
 
     Raises:
         Unavailable: one does not answer, did not start, or there is none.
     """
-    services = launch_services(settings, force, say, stack)
-    services.wait_until_ready(lambda: False)
-    return services.connection
-
-
-def launch_services(
-    settings: Settings, force: Force, say: Callable[[str], None], stack: ExitStack
-) -> LaunchedServices:
-    """Do the first half of `bring_up`, so that the caller can work while the broker starts."""
-    places = service_paths(settings)
+    paths = service_paths(settings)
     client = kafka_settings(settings, settings.kafka)
-    chosen = choose_broker(settings.kafka, places, force, client)
+    chosen = choose_broker(settings.kafka, paths, force, client)
     stack.callback(chosen.stop)
     redact = find_redactor(os.environ)
     say(redact(chosen.sentence))
     # What a Redis holds belongs to one broker's log, and the embedded one's is new each time.
-    redis = choose_redis(settings.redis, places, "embedded" if chosen.embedded else force)
+    redis = choose_redis(settings.redis, paths, "embedded" if chosen.embedded else force)
     stack.callback(redis.stop)
     if isinstance(redis.service, LocalRedis) and not chosen.embedded:
         stack.callback(redis.service.save_prompts)
@@ -155,15 +133,11 @@ def launch_services(
         partitions=EMBEDDED_PARTITIONS if chosen.embedded else settings.partitions,
         embedded=chosen.embedded,
     )
-
-    def wait_until_ready(is_given_up: Callable[[], bool]) -> None:
-        chosen.wait_until_ready(is_given_up)
-        if not is_given_up():
-            services = {KAFKA: chosen.service, REDIS: redis.service}
-            stack.enter_context(keeping(services, settings.data, settings.written_folders, say))
-            stack.enter_context(connection_file(settings.data, connection))
-
-    return LaunchedServices(connection, wait_until_ready)
+    chosen.wait_until_ready()
+    services = {KAFKA: chosen.service, REDIS: redis.service}
+    stack.enter_context(keeping(services, settings.data, settings.written_folders, say))
+    stack.enter_context(connection_file(settings.data, connection))
+    return connection
 
 
 async def create_topics(fleet: Fleet) -> None:
@@ -173,8 +147,7 @@ async def create_topics(fleet: Fleet) -> None:
         BadInput: a topic has another partition count than the settings say.
         Unavailable: a partition still has no leader after a minute.
     """
-    # Imported late: the broker of a fleet on demand is launched first.
-    from codeconvoy.orchestrator.hosting.processes.access import standing_topics
+    from codeconvoy.orchestrator.hosting.processes.access import standing_topics  # slow to import
 
     names = standing_topics(fleet)
     await fleet.prepare(names)
@@ -191,7 +164,7 @@ async def is_projected(fleet: Fleet) -> bool:
     try:
         for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS, DETECTOR)):
             marks = await load_live_marks(store, fleet.topics.partitions)
-            if any(one.fields[0] is None for one in marks.values()):
+            if any(mark.fields[0] is None for mark in marks.values()):
                 return False
     except Unavailable:  # a Redis that comes back is empty
         return False
@@ -212,11 +185,11 @@ def settings_at(settings: Settings, connection: Connection) -> Settings:
 
 @contextmanager
 def only_here(data: Path) -> Iterator[None]:
-    """See that no other fleet is up in this directory, and that nothing is left of one that was killed.
+    """Lock a directory against other fleets, and end the servers that a killed fleet has left there.
 
     Raises:
-        BadInput: there is one, or the directory can't be written.
-        Unavailable: what was left over can't be ended.
+        BadInput: a fleet runs there, or the directory can't be written.
+        Unavailable: a leftover server can't be ended.
     """
     with locked_data(data):
         for place in PLACES:

@@ -1,7 +1,6 @@
 """Chooses the broker and the Redis of a fleet: the first that is available.
 
-The first that is there, in the order of the table of each function. An address that the user gave is
-never passed over: when it does not answer that is an error.
+An address that the user has set is never skipped: if that server does not answer, the fleet does not start.
 """
 
 from collections.abc import Callable, Mapping
@@ -49,14 +48,14 @@ class ChosenBroker:
         """Whether the bus needs `KafkaBus(embedded=True)`."""
         return self.kind == "embedded"
 
-    def wait_until_ready(self, is_given_up: Callable[[], bool] = lambda: False) -> None:
-        """Wait until it answers, or `is_given_up()`.
+    def wait_until_ready(self) -> None:
+        """Wait until it answers.
 
         Raises:
             Unavailable: it did not start.
         """
         if isinstance(self.service, LocalKafka):
-            self.service.wait_until_ready(is_given_up)
+            self.service.wait_until_ready()
 
     def stop(self) -> None:
         """Stop it, if it was started here."""
@@ -150,15 +149,15 @@ def choose_redis(given: str, places: ServicePaths, force: Force = "") -> ChosenR
         docker = DockerRedis(places.compose)
         docker.start()
         return ChosenRedis("docker", docker.url, f"Redis: in Docker at {docker.url}.", docker)
-    found: list[tuple[Literal["local", "embedded"], str, Callable[[], str | None]]] = [
+    candidates: list[tuple[Literal["local", "embedded"], str, Callable[[], str | None]]] = [
         ("local", "redis-server", system_redis_binary),
         ("embedded", "the bundled Valkey server", embedded_redis_binary),
     ]
-    for kind, what, find in found:
+    for kind, title, find in candidates:
         if (binary := find()) is not None:
             local = LocalRedis(binary, places.data / "redis", kind)
             local.start()
-            sentence = f"Redis: {what} at {local.url}."
+            sentence = f"Redis: {title} at {local.url}."
             return ChosenRedis(kind, local.url, sentence, local)
     remedy = "Set CONVOY_REDIS, or install redis-server"
     raise Unavailable("Redis", "there is none", remedy)
@@ -179,8 +178,8 @@ def fetch_local_kafka(places: ServicePaths, *, is_required: bool = False) -> Loc
         return f"{problem}."
 
 
-def _embedded_broker(lacking: str = "") -> ChosenBroker:
+def _embedded_broker(problem_text: str = "") -> ChosenBroker:
     embedded = EmbeddedKafka()
     embedded.start()
-    sentence = f"Broker: a mock at {embedded.bootstrap}. {MOCK_LIMITS} {lacking}".strip()
+    sentence = f"Broker: a mock at {embedded.bootstrap}. {MOCK_LIMITS} {problem_text}".strip()
     return ChosenBroker("embedded", embedded.bootstrap, sentence, embedded)

@@ -1,8 +1,8 @@
 """Keeps the processes of a fleet running.
 
-A process that ends by itself is started again after a pause that grows while it does not hold; it is
-never given up, since what it needs may come back. One that hangs is ended, with its stacks in its log. At
-the end processes drain stage by stage.
+A process that exits is restarted, after a pause that doubles with each early exit. It is never given up,
+since the cause may pass. A process that hangs is aborted, which writes its stacks to its log. At the end, the
+processes drain stage by stage.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ import os
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -44,14 +44,14 @@ class Service:
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class SupervisorTimes:
     """Times of the supervisor, in seconds."""
 
     shortest: float = 0.5
     longest: float = 30.0
     """First and longest pause before a restart."""
-    holds: float = 60.0
-    """A process that ran so long has held: the next pause is the shortest again."""
+    stable: float = 60.0
+    """After a process has run for this long, the next pause is the shortest again."""
     drain: float = 20.0
     """How long one stage may take to end after SIGTERM, before SIGKILL."""
     loop: int = 3
@@ -74,7 +74,7 @@ class State(StrEnum):
     STOPPED = "stopped"
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Child:
     """One service and the process that runs it now."""
 
@@ -85,21 +85,11 @@ class Child:
     restarts: int = 0
     ends_in_a_row: int = 0
     status: Probe | None = None
-    said: str = ""
-    """The last line of its log, when it ended by itself."""
+    last_exit: str = ""
+    """How the process last exited by itself, with the last line of its log."""
     hangs_since: float | None = None
     """When it was first seen to hang, on the monotonic clock."""
     draining: asyncio.Event = field(default_factory=asyncio.Event)
-    is_held: bool = False
-    """The process has not been given the line on its standard input for which it waits."""
-    input: asyncio.StreamWriter | None = None
-
-
-def stop_or_hurry(stop: asyncio.Event, hurry: asyncio.Event) -> None:
-    """Somebody wants a supervisor to end: the second time, in a hurry."""
-    if stop.is_set():
-        hurry.set()
-    stop.set()
 
 
 class Supervisor:
@@ -110,39 +100,25 @@ class Supervisor:
         services: Sequence[Service],
         environment: Mapping[str, str],
         *,
-        patience: Patience | None = None,
+        times: SupervisorTimes | None = None,
         changed: Callable[[Child], None] = lambda child: None,
     ) -> None:
         """`changed` is called after each change of a child's state."""
         self.children = tuple(Child(service) for service in services)
         self._environment = dict(environment)
-        self._patience = patience or Patience()
+        self._times = times or SupervisorTimes()
         self._changed = changed
         self._keepers: dict[str, asyncio.Task[None]] = {}
         self._keeper_failed, self._state_changed = asyncio.Event(), asyncio.Event()
 
     def add(self, service: Service, environment: Mapping[str, str]) -> Child:
-        """Start one more service, with an environment of its own. Call it before the drain.
-
-        Its command must wait for a line on its standard input, which `release` sends.
-        """
-        child = Child(service, is_held=True)
+        """Start one more service, with an environment of its own. Call it before the drain."""
+        child = Child(service)
         self.children += (child,)
         self._start_keeper(child, environment)
         return child
 
-    def release(self, child: Child) -> None:
-        """Let a service that was added begin its work, now and after each restart."""
-        if child.is_held:
-            child.is_held = False
-            self._send_release(child)
-            self._state_changed.set()
-
-    def _send_release(self, child: Child) -> None:
-        if child.input is not None and not child.is_held:
-            child.input.write(b"\n")
-
-    async def remove(self, children: Sequence[Child], hurry: asyncio.Event) -> None:
+    async def remove(self, children: Collection[Child], hurry: asyncio.Event) -> None:
         """Drain some services, while the others go on."""
         await self._drain_by_stage(children, hurry)
         for child in children:
@@ -185,22 +161,22 @@ class Supervisor:
             status = await self._run_once(child, environment)
             if child.draining.is_set():
                 break
-            held = time.monotonic() - began >= self._patience.holds
-            child.ends_in_a_row = 1 if held else child.ends_in_a_row + 1
+            was_stable = time.monotonic() - began >= self._times.stable
+            child.ends_in_a_row = 1 if was_stable else child.ends_in_a_row + 1
             if status == -signal.SIGABRT and child.hangs_since is not None:
-                child.said = describe_exit(status, lambda: "it hung; its log has the stacks")
+                child.last_exit = describe_exit(status, lambda: "it hung; its log has the stacks")
             else:
-                child.said = describe_exit(status, lambda: _last_line(child.service.log))
-            self._become(
+                child.last_exit = describe_exit(status, lambda: _last_line(child.service.log))
+            self._set_state(
                 child,
-                State.CRASH_LOOP if child.ends_in_a_row >= self._patience.loop else State.WAITING,
+                State.CRASH_LOOP if child.ends_in_a_row >= self._times.loop else State.WAITING,
             )
             await self._pause(child)
             child.restarts += 1
-        self._become(child, State.STOPPED)
+        self._set_state(child, State.STOPPED)
 
     async def _run_once(self, child: Child, environment: Mapping[str, str]) -> int:
-        """One process from start to end; answers its exit status."""
+        """Run one process to its end, and return its exit status."""
         service = child.service
         service.log.parent.mkdir(parents=True, exist_ok=True)
         [child.port] = free_ports(1)
@@ -216,35 +192,34 @@ class Supervisor:
                 env=environment,
                 cwd=service.directory if service.directory and service.directory.is_dir() else None,
             )
-        child.pid, child.input, child.hangs_since = process.pid, process.stdin, None
-        self._send_release(child)
+        child.pid, child.hangs_since = process.pid, None
         if child.draining.is_set():
             self._signal(child, signal.SIGTERM)
         else:
-            self._become(child, State.STARTING)
+            self._set_state(child, State.STARTING)
         try:
             return await process.wait()
         finally:
-            child.pid, child.input, child.status = None, None, None
+            child.pid, child.status = None, None
 
     async def _pause(self, child: Child) -> None:
         """Wait before a restart, twice as long each time; a drain ends the wait."""
-        pauses = self._patience.shortest, self._patience.longest
+        pauses = self._times.shortest, self._times.longest
         await sleep_unless(child.draining, pause_after(child.ends_in_a_row, pauses))
 
-    async def _drain_by_stage(self, children: Sequence[Child], hurry: asyncio.Event) -> None:
+    async def _drain_by_stage(self, children: Collection[Child], hurry: asyncio.Event) -> None:
         for stage in sorted({child.service.stage for child in children}):
             await self._drain([child for child in children if child.service.stage == stage], hurry)
 
-    async def _drain(self, children: Sequence[Child], hurry: asyncio.Event) -> None:
+    async def _drain(self, children: Collection[Child], hurry: asyncio.Event) -> None:
         """SIGTERM to all of a stage, SIGKILL to those that take too long."""
         for child in children:
             if child.state is not State.STOPPED:
-                self._become(child, State.DRAINING)
+                self._set_state(child, State.DRAINING)
             child.draining.set()
             self._signal(child, signal.SIGTERM)
         ends = {self._keepers[c.service.name] for c in children if c.service.name in self._keepers}
-        deadline = time.monotonic() + self._patience.drain
+        deadline = time.monotonic() + self._times.drain
         hurried = asyncio.create_task(hurry.wait())
         while not hurry.is_set() and ends and time.monotonic() < deadline:
             await asyncio.wait(
@@ -258,26 +233,26 @@ class Supervisor:
             await asyncio.wait(ends)
 
     async def _probe_all(self) -> None:
-        """Ask every process how it is, again and again."""
+        """Poll the status of every process."""
         while True:
             self._state_changed.clear()
-            alive = [child for child in self.children if child.pid is not None and not child.is_held]
-            found = await asyncio.gather(*(probe(child.port) for child in alive))
-            is_same = found == [child.status for child in alive]
-            for child, status in zip(alive, found, strict=True):
+            alive = [child for child in self.children if child.pid is not None]
+            statuses = await asyncio.gather(*(probe(child.port) for child in alive))
+            is_same = statuses == [child.status for child in alive]
+            for child, status in zip(alive, statuses, strict=True):
                 if child.pid is None or child.draining.is_set():
                     continue
                 child.status = status
                 if status is not None:
-                    self._become(child, State.UNHEALTHY if status.problems else State.RUNNING)
+                    self._set_state(child, State.UNHEALTHY if status.problems else State.RUNNING)
                 elif child.state is not State.STARTING:
-                    self._become(child, State.UNHEALTHY)
+                    self._set_state(child, State.UNHEALTHY)
                 if child.state is not State.STARTING:
                     self._end_if_hanging(child, status is None or bool(status.hanging))
             await sleep_unless(self._state_changed, self._probe_pause(is_same))
 
     def _probe_pause(self, is_same: bool) -> float:
-        states = {child.state for child in self.children if not child.is_held}
+        states = {child.state for child in self.children}
         if State.STARTING in states:
             return PROBE_STARTING_EVERY_SECONDS
         return PROBE_QUIET_EVERY_SECONDS if is_same and states <= {State.RUNNING} else PROBE_EVERY_SECONDS
@@ -288,12 +263,12 @@ class Supervisor:
             child.hangs_since = None
         elif child.hangs_since is None:
             child.hangs_since = time.monotonic()
-        elif time.monotonic() - child.hangs_since >= self._patience.hangs:
+        elif time.monotonic() - child.hangs_since >= self._times.hangs:
             # It may be stopped, and would not see any other signal.
             self._signal(child, signal.SIGABRT)
             self._signal(child, signal.SIGCONT)
 
-    def _become(self, child: Child, state: State) -> None:
+    def _set_state(self, child: Child, state: State) -> None:
         if child.state is not state:
             child.state = state
             self._state_changed.set()
@@ -310,4 +285,4 @@ def _last_line(log: Path) -> str:
     with log.open("rb") as file:
         file.seek(max(0, log.stat().st_size - _LOG_TAIL_BYTES))
         lines = file.read().decode(errors="replace").split("\n")
-    return next((line.strip() for line in reversed(lines) if line.strip()), "it said nothing")
+    return next((line.strip() for line in reversed(lines) if line.strip()), "its log is empty")

@@ -1,8 +1,7 @@
-"""Runs a standing fleet at a terminal, with a live view or lines."""
+"""Runs the local fleet in the foreground, with a live view or lines."""
 
 import asyncio
 import os
-import signal
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, nullcontext, suppress
 from functools import partial
@@ -15,36 +14,32 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.admin.operations.findings import Grade
 from codeconvoy.orchestrator.admin.operations.redis_health import look_at_redis
-from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, Connection, connect, credentials_of, roles_of
+from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, Connection, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, find_data
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.hosting.local.disk_use import housekeeping
+from codeconvoy.orchestrator.hosting.local.fingerprints import take_fingerprint
 from codeconvoy.orchestrator.hosting.local.job_fleet import resumed_jobs
 from codeconvoy.orchestrator.hosting.local.leases import stop_lingering
+from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet, running_services
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
-    bring_up,
-    child_environment,
-    create_topics,
     fleet_services,
     is_projected,
-    only_here,
     settings_at,
 )
 from codeconvoy.orchestrator.hosting.local.role_choice import choose_roles
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
-from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
+from codeconvoy.orchestrator.hosting.local.supervisor import Child, State
 from codeconvoy.orchestrator.hosting.processes.probe import Figures
 from codeconvoy.orchestrator.hosting.processes.stop_signals import (
     call_at_end_of_input,
-    on_signals,
-    terminating,
 )
 from codeconvoy.orchestrator.ui.cli.boards import standing_board
 from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.notifications import follow_all
 from codeconvoy.orchestrator.ui.cli.own_fleet import open_job_lines
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.disk_space import ignoring_full_disk
 
 _POLL_SECONDS = 0.2
@@ -69,11 +64,9 @@ def run_standing_fleet(
     started, left, unchecked = asyncio.run(choose_roles(known, credentials, roles))
     console = stdout()
     stop_lingering(settings, print_note)
-    with terminating(), ExitStack() as stack:
-        stack.enter_context(only_here(settings.data))
-        stack.enter_context(housekeeping(settings.data, settings.cache))
-        connection = bring_up(settings, force, partial(console.print, soft_wrap=True), stack)
-        environment = child_environment(settings, connection)
+    with ExitStack() as stack:
+        say = partial(console.print, soft_wrap=True)
+        connection = stack.enter_context(running_services(settings, force, say))
         _print_start(console, settings, connection, left)
         board = stack.enter_context(standing_board(settings_at(settings, connection)))
         console.print(f"Board: {board.to()}", soft_wrap=True)
@@ -83,18 +76,10 @@ def run_standing_fleet(
         for note in unchecked:
             console.print(f"Key and model were not checked: {note}", soft_wrap=True)
         services = fleet_services(settings.data.resolve(), started, workers, separate=separate)
-        asyncio.run(
-            _supervise(
-                settings,
-                connection,
-                services,
-                environment,
-                console,
-                roles=started,
-                live=live,
-                supervised=supervised,
-            )
-        )
+        printer = _StatePrinter(console, is_live=live and console.is_terminal)
+        local = LocalFleet(settings, connection, services, take_fingerprint(settings), printer.changed)
+        printer.children = local.supervisor.children
+        asyncio.run(_show(local, printer, started, supervised=supervised, is_mock=connection.embedded))
         console.print("Drained.")
 
 
@@ -118,57 +103,22 @@ def _print_start(
         console.print(f"Not started: {', '.join(names)}: {reason}. {remedy}", soft_wrap=True)
 
 
-async def _supervise(
-    settings: Settings,
-    connection: Connection,
-    services: Sequence[Service],
-    environment: Mapping[str, str],
-    console: Console,
-    *,
-    roles: Sequence[str],
-    live: bool,
-    supervised: bool,
+async def _show(
+    local: LocalFleet, printer: "_StatePrinter", roles: Sequence[str], *, supervised: bool, is_mock: bool
 ) -> None:
-    """Run all services until SIGTERM, SIGINT or SIGHUP; a second one hurries. Create missing topics.
-
-    Raises:
-        BadInput: a topic has another partition count than the settings say.
-        Unavailable: the broker can't be reached.
-    """
-    stop, hurry = asyncio.Event(), asyncio.Event()
-    end = partial(stop_or_hurry, stop, hurry)
+    """Show the fleet and notify of its jobs, until it has drained."""
     if supervised:
-        call_at_end_of_input(asyncio.get_running_loop(), end)
-    printer, began = _StatePrinter(console), now_ms()
-    is_live = live and console.is_terminal
-    supervisor = Supervisor(
-        services, environment, changed=(lambda child: None) if is_live else printer.changed
-    )
-    printer.children = supervisor.children
-    view = Live(console=console, refresh_per_second=2, get_renderable=lambda: fleet_view(supervisor.children))
-    stop_signals = on_signals(end, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-    with stop_signals, view if is_live else nullcontext():
-        supervising = asyncio.create_task(supervisor.run(stop, hurry))
-        try:
-            # Meanwhile the processes load their modules.
-            async with connect(settings_at(settings, connection), os.environ) as fleet:
-                await create_topics(fleet)
-                if not is_live:
-                    printer.topics_are_ready()
-                while not supervising.done() and not await _report_resumed(fleet, roles, began, console):
-                    await asyncio.wait([supervising], timeout=_POLL_SECONDS)
-                notifying = asyncio.create_task(follow_all(fleet, began, stop))
-                await asyncio.wait([supervising])
-                stop.set()
-                await notifying
-                if not connection.embedded:
-                    await _report_open(fleet, console)
-        except BaseException:
-            hurry.set()
-            stop.set()
-            raise
-        finally:
-            await supervising
+        call_at_end_of_input(asyncio.get_running_loop(), local.stop)
+    console, began = printer.console, now_ms()
+    view = Live(console=console, refresh_per_second=2, get_renderable=lambda: fleet_view(printer.children))
+    with view if printer.is_live else nullcontext():
+        async with local.running() as fleet:
+            printer.topics_are_ready()
+            while not local.drained.is_set() and not await _report_resumed(fleet, roles, began, console):
+                await sleep_unless(local.drained, _POLL_SECONDS)
+            await asyncio.gather(follow_all(fleet, began, local.stopping), local.drained.wait())
+            if not is_mock:
+                await _report_open(fleet, console)
 
 
 async def _report_resumed(fleet: Fleet, roles: Sequence[str], began: int, console: Console) -> bool:
@@ -196,15 +146,15 @@ async def _report_open(fleet: Fleet, console: Console) -> None:
 class _StatePrinter:
     """Prints changes as lines, if there is no live view."""
 
-    def __init__(self, console: Console) -> None:
-        self._console = console
+    def __init__(self, console: Console, *, is_live: bool) -> None:
+        self.console, self.is_live = console, is_live
         self._is_up = self._has_topics = False
         self.children: tuple[Child, ...] = ()
 
     def changed(self, child: Child) -> None:
         """Print the new state of a process."""
         if child.state in (State.WAITING, State.CRASH_LOOP):
-            self._print(f"{child.service.name}: {child.state}, {plain(child.said)}")
+            self._print(f"{child.service.name}: {child.state}, {plain(child.last_exit)}")
         elif child.state is State.UNHEALTHY:
             problems = "; ".join(child.status.problems) if child.status else "it does not answer"
             self._print(f"{child.service.name}: unhealthy: {plain(problems)}")
@@ -224,8 +174,9 @@ class _StatePrinter:
             self._print(f"The fleet is up: {len(self.children)} processes. Now: convoy run JOB.yaml")
 
     def _print(self, line: str) -> None:
-        with ignoring_full_disk():
-            self._console.print(line, soft_wrap=True)
+        if not self.is_live:
+            with ignoring_full_disk():
+                self.console.print(line, soft_wrap=True)
 
 
 def fleet_view(children: Sequence[Child]) -> Group:
@@ -241,11 +192,11 @@ def fleet_view(children: Sequence[Child]) -> Group:
     for child in children:
         status = child.status
         shared = status.components if status and len(status.components) > 1 else {}
-        said = "; ".join(status.problems) if status else ""
+        problem = "; ".join(status.problems) if status else ""
         if child.state in (State.WAITING, State.CRASH_LOOP):
-            said = child.said
-        if said:
-            problems.append(Text(f"{child.service.name}: {plain(said)}", "red"))
+            problem = child.last_exit
+        if problem:
+            problems.append(Text(f"{child.service.name}: {plain(problem)}", "red"))
         table.add_row(
             child.service.name,
             str(child.pid or ""),
@@ -259,10 +210,10 @@ def fleet_view(children: Sequence[Child]) -> Group:
     return Group(*problems, table)
 
 
-def _figures(*found: Figures) -> tuple[str, str, str]:
+def _figures(*components: Figures) -> tuple[str, str, str]:
     """Return the sums of the components' figures, as cells of the table."""
     return (
-        str(sum(one.in_flight for one in found)),
-        str(sum(one.queued for one in found)),
-        str(sum(one.records for one in found)),
+        str(sum(figures.in_flight for figures in components)),
+        str(sum(figures.queued for figures in components)),
+        str(sum(figures.records for figures in components)),
     )

@@ -5,9 +5,7 @@ agents have really collided and the audit is clean.
 """
 
 import asyncio
-import os
 import shutil
-import signal
 import sys
 import time
 import uuid
@@ -25,20 +23,19 @@ from rich.console import Console
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.admin.audit.audit import audit
 from codeconvoy.orchestrator.admin.audit.report import Report
-from codeconvoy.orchestrator.fleet.connection import Connection, connect, roles_of
+from codeconvoy.orchestrator.fleet.connection import Connection, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
     bring_up,
-    child_environment,
-    create_topics,
     fleet_services,
     only_here,
     settings_at,
 )
-from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
-from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
+from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State
+from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.ui.cli import INTERRUPTED, report, report_bug, set_up_output
 from codeconvoy.orchestrator.ui.cli.boards import passing_board
@@ -128,30 +125,18 @@ async def _run(
     lacking: Callable[[KeptTests], Iterator[str]],
 ) -> int:
     """Start the fleet and run the job. The fleet is always drained afterwards. Return an exit code."""
-    stop, hurry = asyncio.Event(), asyncio.Event()
-    end = partial(stop_or_hurry, stop, hurry)
-    supervisor = Supervisor(
-        services, child_environment(settings, connection), changed=partial(_tell, console)
-    )
-    with on_signals(end, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        async with connect(settings_at(settings, connection), os.environ) as fleet:
-            await create_topics(fleet)
-            keeping = asyncio.create_task(supervisor.run(stop, hurry))
-            working = asyncio.create_task(_work(fleet, supervisor.children, looked, console))
-            stopping = asyncio.create_task(stop.wait())
-            try:
-                await asyncio.wait({keeping, working, stopping}, return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                working.cancel()
-                console.print("Stopping the fleet …")
-                stop.set()
-                await keeping
-            stopping.cancel()
-            if working.cancelled() or not working.done():
-                return INTERRUPTED
-            job, problems = working.result()
-            _show_lacks(console, list(lacking(JobView(job).tests)))
-            return 1 if problems else 0
+    local = LocalFleet(settings, connection, services, changed=partial(_tell, console))
+    async with local.running() as fleet:
+        working = asyncio.create_task(_work(fleet, local.supervisor.children, looked, console))
+        stopping = asyncio.create_task(local.stopping.wait())
+        await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
+        is_interrupted = working.cancel()
+        console.print("Stopping the fleet …")
+    if is_interrupted:
+        return INTERRUPTED
+    job, problems = working.result()
+    _show_lacks(console, list(lacking(JobView(job).tests)))
+    return 1 if problems else 0
 
 
 def _sandbox_problem() -> Unavailable | None:
@@ -182,7 +167,7 @@ def _show_lacks(console: Console, lines: Sequence[str]) -> None:
 def _tell(console: Console, child: Child) -> None:
     """Report a process that has exited unexpectedly."""
     if child.state in (State.WAITING, State.CRASH_LOOP):
-        console.print(f"{child.service.name}: {child.state}, {plain(child.said)}", soft_wrap=True)
+        console.print(f"{child.service.name}: {child.state}, {plain(child.last_exit)}", soft_wrap=True)
 
 
 async def _work(

@@ -2,19 +2,15 @@
 
 import asyncio
 import faulthandler
-import gc
 import logging
 import os
 import resource
 import signal
 import socket
-import sys
-import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from importlib import import_module
 from typing import Annotated
 
 import typer
@@ -37,13 +33,11 @@ from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_of_input, handling_signals
 from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.common import not_empty
-from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.running_time import run_in_running_time
 
 NO_METRICS = -1
 THREADS = 6
 """The threads for the blocking work (git, merges, parsing) of one component."""
-_WORKER_MODULES = ("codeconvoy.workers.roles.handlers", "codeconvoy.workers.roles.start_check", "aiohttp.web")
 logger = logging.getLogger(__name__)
 
 InstanceOption = Annotated[
@@ -125,6 +119,7 @@ def host(
     instance: InstanceOption = None,
     metrics_port: MetricsOption = None,
     supervised: SupervisedOption = False,
+    # Without effect. A fleet of an earlier release that still runs passes it.
     held: Annotated[bool, typer.Option("--held", hidden=True)] = False,
 ) -> None:
     """Run several components in one process.
@@ -137,32 +132,7 @@ def host(
     ```
     """
     wanted = [(name, "") if name in FOLDS else (WORKER, name) for name in dict.fromkeys(components)]
-    if held and not _wait_for_release(has_workers=any(kind == WORKER for kind, _ in wanted)):
-        return
     run_process(wanted, instance, metrics_port, supervised)
-
-
-def _wait_for_release(*, has_workers: bool) -> bool:
-    """Load what the first task needs, and wait for the line that a fleet on demand sends when its broker
-    answers. Return False if that fleet has ended instead."""
-    gc.disable()  # loading modules leaves no garbage
-    for name in _WORKER_MODULES if has_workers else ():
-        import_module(name)
-    gc.freeze()
-    gc.enable()
-    trial = threading.Thread(target=_try_sandbox if has_workers else None)
-    trial.start()
-    if not (is_released := bool(os.read(sys.stdin.fileno(), 1))):
-        trial.join()  # it needs further threads, which an exiting Python no longer starts
-    return is_released
-
-
-def _try_sandbox() -> None:
-    """Run the test that the first sandbox of a process would wait for."""
-    from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
-
-    with suppress(Unavailable):  # a task that needs a sandbox reports it
-        bubblewrap()
 
 
 def run_process(

@@ -5,7 +5,6 @@ import os
 import socket
 import sys
 from collections.abc import Mapping
-from contextlib import ExitStack
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
@@ -13,14 +12,7 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.hosting.local.local_fleet import (
-    launch_services,
-    only_here,
-)
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
-from codeconvoy.orchestrator.hosting.processes.stop_signals import (
-    terminating,
-)
 from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.common import print_note
 
@@ -81,7 +73,7 @@ def up(
     """
     settings = load_settings(**({"data": data} if data else {}))
     if on_demand:
-        return _serve_leases(settings, FORCES[broker])
+        return _run_in_background(settings, FORCES[broker])
     from codeconvoy.orchestrator.ui.cli.standing_fleet import run_standing_fleet  # imports all agents
 
     run_standing_fleet(
@@ -89,18 +81,13 @@ def up(
     )
 
 
-def _serve_leases(settings: Settings, force: Force) -> None:
-    """Run the fleet that another command has started. Standard input is that command's lease."""
-    with terminating(), ExitStack() as stack:
-        stack.enter_context(only_here(settings.data))
-        services = launch_services(settings, force, print_note, stack)
-        # These load while the broker starts.
-        from codeconvoy.orchestrator.hosting.local.disk_use import housekeeping
-        from codeconvoy.orchestrator.hosting.local.on_demand import OnDemandFleet
-        from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
+def _run_in_background(settings: Settings, force: Force) -> None:
+    """Run the fleet that another command has started. Standard input is a socket to that command."""
+    from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet, running_services
+    from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 
-        stack.enter_context(housekeeping(settings.data, settings.cache))
-        first = socket.socket(fileno=os.dup(sys.stdin.fileno()))
-        with open(os.devnull, "rb") as nothing:  # else this copy would keep the lease open
+    with running_services(settings, force, print_note) as connection:
+        starter = socket.socket(fileno=os.dup(sys.stdin.fileno()))
+        with open(os.devnull, "rb") as nothing:  # otherwise this copy would keep the socket open
             os.dup2(nothing.fileno(), sys.stdin.fileno())
-        asyncio.run(OnDemandFleet(settings, services, follow_detached).run(first))
+        asyncio.run(LocalFleet(settings, connection).run_until_idle(starter, follow_detached))

@@ -1,4 +1,4 @@
-"""Which changes make the processes of a fleet on demand outdated, and what happens if those must stay."""
+"""Which changes make the workers of a local fleet outdated, and the warning if those must stay."""
 
 import asyncio
 import os
@@ -9,24 +9,19 @@ import pytest
 from codeconvoy import schemas
 from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.local import fingerprints
 from codeconvoy.orchestrator.hosting.local.fingerprints import (
-    ENVIRONMENT,
-    PATH,
-    ROLE,
-    SHARED,
     SIZE,
-    TOKEN,
+    TOKENS,
+    TOOLS,
     VERSION,
-    changed_parts,
-    fingerprints_of,
-    fleet_fingerprint,
-    process_fingerprints,
+    differences,
+    fleet_identity,
+    merge_fingerprints,
+    take_fingerprint,
 )
-from codeconvoy.orchestrator.hosting.local.job_fleet import check_outdated, report_outdated_shares
-from codeconvoy.orchestrator.hosting.local.leased_processes import LeasedProcess
-from codeconvoy.orchestrator.hosting.local.leases import LeaseRequest
+from codeconvoy.orchestrator.hosting.local.job_fleet import report_outdated_shares, warn_of_outdated
 from codeconvoy.orchestrator.ui.cli.common import is_attended
-from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
 
 ROLES = '[roles.writer]\nkind = "edit"\nprovider = "anthropic"\nmodel = "m"\nprompt_file = "prompt.md"\n'
@@ -45,40 +40,50 @@ def home(tmp_path, monkeypatch):
     return tmp_path
 
 
-def take(components=("git", "writer")):
-    return process_fingerprints(load_settings(), components)
+KEY = "key or server for anthropic"
+
+
+def take():
+    return take_fingerprint(load_settings())
+
+
+def warning(outdated):
+    notes = []
+    warn_of_outdated(outdated, notes.append, "they are busy", "wait")
+    return "".join(notes)
 
 
 @pytest.mark.parametrize(
     ("name", "value", "parts"),
     [
-        ("ANTHROPIC_API_KEY", "2", {ENVIRONMENT, ROLE + "writer"}),
-        ("OPENAI_API_KEY", "of another role", {ENVIRONMENT}),
-        ("PATH", "/usr/bin:/nonexistent", {ENVIRONMENT, PATH}),
-        ("CONVOY_PARALLEL", "99", {SIZE + "writer"}),
+        ("ANTHROPIC_API_KEY", "2", {"ANTHROPIC_API_KEY", KEY}),
+        ("GITHUB_TOKEN", "new", {"GITHUB_TOKEN"}),
+        ("NOT_UTF8_\udcff", "1", {"NOT_UTF8_?"}),
+        ("CONVOY_PARALLEL", "999", {SIZE}),
         ("CONVOY_PARALLEL", "1", set()),
         ("OLDPWD", "/elsewhere", set()),
+        ("TMUX_PANE", "%7", set()),
     ],
 )
 def test_a_changed_variable(monkeypatch, name, value, parts):
     before = take()
     monkeypatch.setenv(name, value)
-    assert changed_parts(before, take()) == parts
+    assert differences(before, take()) == parts
 
 
 @pytest.mark.parametrize(
     ("name", "text", "parts"),
     [
-        ("roles.toml", ROLES.replace('"m"', '"n"'), {ENVIRONMENT, ROLE + "writer"}),
-        ("prompt.md", "Be thorough.", {ENVIRONMENT, ROLE + "writer"}),
-        (".npmrc", "registry=https://npm.example.invalid/", {ENVIRONMENT}),
+        ("roles.toml", ROLES.replace('"m"', '"n"'), {fingerprints.ROLES}),
+        ("prompt.md", "Be thorough.", {fingerprints.ROLES}),
+        (".npmrc", "registry=https://npm.example.invalid/", {TOOLS}),
         ("notes.txt", "unrelated", set()),
     ],
 )
 def test_a_changed_file(home, name, text, parts):
     before = take()
     (home / name).write_text(text)
-    assert changed_parts(before, take()) == parts
+    assert differences(before, take()) == parts
 
 
 @pytest.fixture
@@ -92,13 +97,12 @@ def shared(home, monkeypatch):
 
 @pytest.mark.parametrize("is_file", [True, False])
 def test_a_busy_fleet_on_demand_warns_of_a_changed_shared_file_or_variable(shared, monkeypatch, is_file):
-    before, notes = take(), []
+    before = take()
     if is_file:
         shared.write_text("PASSWORD=second-password")
     else:
         monkeypatch.setenv("STAGE", "second-stage")
-    check_outdated(changed_parts(before, take()), notes.append, is_strict=True)
-    assert [note.rpartition("their ")[2] for note in notes] == [SHARED]
+    assert TOOLS in warning(differences(before, take()))
 
 
 def test_a_standing_fleet_names_the_shared_files_and_variables_that_have_changed(shared, monkeypatch):
@@ -133,50 +137,36 @@ def test_a_changed_key_in_an_agents_settings(home, monkeypatch):
     (home / "settings.json").write_text('{"env": {"ANTHROPIC_API_KEY": "1"}}')
     before = take()
     (home / "settings.json").write_text('{"env": {"ANTHROPIC_API_KEY": "2"}}')
-    assert changed_parts(before, take()) == {ROLE + "writer"}
+    assert differences(before, take()) == {"key or server for ~/.claude/settings.json"}
 
 
 def test_a_key_that_a_helper_prints_always_gets_a_new_worker(home, monkeypatch):
     monkeypatch.delenv("ANTHROPIC_API_KEY")
     monkeypatch.setenv("CLAUDE_CONFIG_DIR", str(home))
     (home / "settings.json").write_text('{"apiKeyHelper": "cat ~/key"}')
-    before, notes = take(), []
-    assert changed_parts(fingerprints_of(["git", "writer"], before), take()) == {TOKEN + "writer"}
-    assert not changed_parts(fingerprints_of(["orchestrator"], before), take())
-    check_outdated({TOKEN + "writer"}, notes.append, is_strict=True)  # two jobs may share one
-    assert not notes
+    assert differences(take(), take()) == {TOKENS}
+    assert not warning({TOKENS})  # two jobs may share a worker
 
 
-@pytest.mark.parametrize(("component", "is_outdated"), [("writer", True), ("projector", False)])
-def test_a_worker_that_was_started_without_fingerprints_is_replaced(component, is_outdated):
-    process = LeasedProcess(None, frozenset([component]), {})
-    assert process.is_outdated_for(LeaseRequest((), {}, fingerprints=dict(take()))) is is_outdated
-    assert not process.is_outdated_for(LeaseRequest((), {}))
+def test_a_fleet_with_workers_of_two_shells_matches_neither(monkeypatch):
+    first = take()
+    monkeypatch.setenv("STAGE", "second")
+    merged = merge_fingerprints(first, take())
+    assert differences(merged, first) == differences(merged, take()) == {"STAGE"}
+    assert merge_fingerprints(first, first) == first
 
 
 def test_changed_code_is_another_version(home, monkeypatch):
     (source := home / "module.py").touch()
     monkeypatch.setattr(schemas, "__path__", [*schemas.__path__, str(home)])
-    fleet, before = fleet_fingerprint(load_settings()), take()
+    fleet, before = fleet_identity(load_settings()), take()
     os.utime(source, (1, 1))
-    assert fleet_fingerprint(load_settings()) != fleet and VERSION in changed_parts(before, take())
+    assert fleet_identity(load_settings()) != fleet and VERSION in differences(before, take())
 
 
-def test_a_command_that_only_reads_replaces_no_process(monkeypatch):
-    before = take()
-    monkeypatch.setenv("PATH", "/nonexistent")
-    assert not changed_parts(before, take(("projector", "detector")))
-
-
-@pytest.mark.parametrize("part", [VERSION, ROLE + "writer"])
-def test_outdated_workers_that_must_stay_refuse_a_person_and_warn_a_script(part):
-    notes = []
-    with pytest.raises(Unavailable, match=part):
-        check_outdated({part, ENVIRONMENT}, notes.append, is_strict=True)
-    check_outdated({part}, notes.append, is_strict=False)
-    check_outdated({PATH, ENVIRONMENT}, notes.append, is_strict=True)
-    check_outdated({ENVIRONMENT}, notes.append, is_strict=True)
-    assert [note.rpartition("their ")[2] for note in notes] == [part, PATH]
+def test_a_long_warning_names_keys_before_variables():
+    shown = warning({KEY, SIZE, *(f"A{number}" for number in range(10))})
+    assert f"of: {KEY}, A0, " in shown and "A6, and 3 more." in shown
 
 
 @pytest.mark.parametrize(

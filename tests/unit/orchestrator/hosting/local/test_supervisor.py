@@ -8,11 +8,17 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from codeconvoy.orchestrator.hosting.local.supervisor import Child, Patience, Service, State, Supervisor
+from codeconvoy.orchestrator.hosting.local.supervisor import (
+    Child,
+    Service,
+    State,
+    Supervisor,
+    SupervisorTimes,
+)
 from codeconvoy.orchestrator.hosting.processes.probe import Figures
 from tests.support.waits import WAIT_SECONDS
 
-QUICK = Patience(shortest=0.02, longest=0.1, holds=60.0, drain=20.0, loop=3)
+QUICK = SupervisorTimes(shortest=0.02, longest=0.1, stable=60.0, drain=20.0, loop=3)
 SERVES = """
 import json, signal, sys, http.server
 class H(http.server.BaseHTTPRequestHandler):
@@ -87,7 +93,7 @@ def test_what_runs_is_probed_and_drains_stage_by_stage(tmp_path: Path) -> None:
     services = [
         service(tmp_path, name, SERVES, str(order), name, stage=stage) for name, stage in names.items()
     ]
-    supervisor = Supervisor(services, os.environ, patience=QUICK)
+    supervisor = Supervisor(services, os.environ, times=QUICK)
     pids: list[int] = []
 
     def all_run() -> bool:
@@ -108,7 +114,7 @@ def test_what_runs_is_probed_and_drains_stage_by_stage(tmp_path: Path) -> None:
 
 def test_a_process_that_is_killed_is_started_again(tmp_path: Path) -> None:
     supervisor = Supervisor(
-        [service(tmp_path, "a", SERVES, str(tmp_path / "order"), "a")], os.environ, patience=QUICK
+        [service(tmp_path, "a", SERVES, str(tmp_path / "order"), "a")], os.environ, times=QUICK
     )
     [watched] = supervisor.children
     first: list[int] = []
@@ -125,15 +131,15 @@ def test_a_process_that_is_killed_is_started_again(tmp_path: Path) -> None:
 
     supervise(supervisor, kill, runs_again)
     assert watched.restarts == 1
-    assert watched.said == "ended with SIGKILL: somebody killed it, or the machine has run out of memory"
+    assert watched.last_exit == "ended with SIGKILL: somebody killed it, or the machine has run out of memory"
 
 
 def test_a_process_with_a_component_that_hangs_is_started_again(tmp_path: Path) -> None:
     hangs = service(tmp_path, "hangs", SERVES, str(tmp_path / "order"), "hangs", "detector")
     works = service(tmp_path, "works", SERVES, str(tmp_path / "order"), "works")
-    supervisor = Supervisor([hangs, works], os.environ, patience=replace(QUICK, hangs=0.0))
+    supervisor = Supervisor([hangs, works], os.environ, times=replace(QUICK, hangs=0.0))
     supervise(supervisor, lambda: child(supervisor, "hangs").restarts > 0)
-    assert child(supervisor, "hangs").said == "ended with SIGABRT: it hung; its log has the stacks"
+    assert child(supervisor, "hangs").last_exit == "ended with SIGABRT: it hung; its log has the stacks"
     assert child(supervisor, "works").restarts == 0
 
 
@@ -142,7 +148,7 @@ def test_a_crash_loop_is_shown_with_its_last_line_and_goes_on(tmp_path: Path) ->
     supervisor = Supervisor(
         [service(tmp_path, "a", FAILS)],
         os.environ,
-        patience=QUICK,
+        times=QUICK,
         changed=lambda each: states.append(each.state),
     )
     [watched] = supervisor.children
@@ -152,50 +158,43 @@ def test_a_crash_loop_is_shown_with_its_last_line_and_goes_on(tmp_path: Path) ->
         State.STARTING,
         State.CRASH_LOOP,
     ]
-    assert watched.said == "ended with exit code 7: no such thing"
+    assert watched.last_exit == "ended with exit code 7: no such thing"
 
 
 def test_what_does_not_drain_in_time_is_killed(tmp_path: Path) -> None:
     ready = tmp_path / "ready"
-    patience = Patience(drain=0.2)
-    supervisor = Supervisor([service(tmp_path, "a", IGNORES, str(ready))], os.environ, patience=patience)
+    times = SupervisorTimes(drain=0.2)
+    supervisor = Supervisor([service(tmp_path, "a", IGNORES, str(ready))], os.environ, times=times)
     supervise(supervisor, ready.exists)
     assert supervisor.children[0].state is State.STOPPED
 
 
 def test_a_second_signal_does_not_wait(tmp_path: Path) -> None:
     ready = tmp_path / "ready"
-    patience = Patience(drain=10 * WAIT_SECONDS)
-    supervisor = Supervisor([service(tmp_path, "a", IGNORES, str(ready))], os.environ, patience=patience)
+    times = SupervisorTimes(drain=10 * WAIT_SECONDS)
+    supervisor = Supervisor([service(tmp_path, "a", IGNORES, str(ready))], os.environ, times=times)
     supervise(supervisor, ready.exists, hurry=True)
     assert supervisor.children[0].state is State.STOPPED
 
 
 def test_a_drain_ends_the_pause_before_a_restart(tmp_path: Path) -> None:
-    patience = Patience(shortest=10 * WAIT_SECONDS, longest=10 * WAIT_SECONDS)
-    supervisor = Supervisor([service(tmp_path, "a", FAILS)], os.environ, patience=patience)
+    times = SupervisorTimes(shortest=10 * WAIT_SECONDS, longest=10 * WAIT_SECONDS)
+    supervisor = Supervisor([service(tmp_path, "a", FAILS)], os.environ, times=times)
     [watched] = supervisor.children
-    supervise(supervisor, lambda: watched.said != "")
+    supervise(supervisor, lambda: watched.last_exit != "")
     assert watched.state is State.STOPPED and watched.restarts <= 1
 
 
-def test_an_added_service_waits_for_its_release_and_can_be_removed_alone(tmp_path: Path) -> None:
+def test_an_added_service_can_be_removed_alone(tmp_path: Path) -> None:
     ended = tmp_path / "ended"
-    waits = f"import sys; print('loaded', flush=True); sys.stdin.readline()\n{SERVES}"
 
     async def run() -> None:
-        supervisor, stop, hurry = Supervisor((), {}, patience=QUICK), asyncio.Event(), asyncio.Event()
+        supervisor, stop, hurry = Supervisor((), {}, times=QUICK), asyncio.Event(), asyncio.Event()
         running = asyncio.create_task(supervisor.run(stop, hurry))
-        first, held = (supervisor.add(service(tmp_path, n, waits, str(ended), n), os.environ) for n in "ab")
-        supervisor.release(first)
-        await until(lambda: first.state is State.RUNNING and b"loaded" in held.service.log.read_bytes())
-        assert first.pid is not None
-        os.kill(first.pid, 9)
-        await until(lambda: first.restarts == 1 and first.state is State.RUNNING)
+        first, other = (supervisor.add(service(tmp_path, n, SERVES, str(ended), n), os.environ) for n in "ab")
+        await until(lambda: first.state is other.state is State.RUNNING)
         await supervisor.remove([first], hurry)
-        assert (ended.read_text(), supervisor.children, held.state) == ("a\n", (held,), State.STARTING)
-        supervisor.release(held)
-        await until(lambda: held.state is State.RUNNING)
+        assert (ended.read_text(), supervisor.children, other.state) == ("a\n", (other,), State.RUNNING)
         stop.set()
         await running
 

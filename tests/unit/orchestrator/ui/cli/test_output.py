@@ -41,8 +41,8 @@ def test_a_narrow_terminal_hides_no_column(
 
 
 def test_the_problem_of_a_process_hides_no_other_on_a_narrow_terminal() -> None:
-    def child(name: str, said: str) -> Child:
-        return Child(Service(name, lambda port: (), Path(name)), State.CRASH_LOOP, 4711, said=said)
+    def child(name: str, last_exit: str) -> Child:
+        return Child(Service(name, lambda port: (), Path(name)), State.CRASH_LOOP, 4711, last_exit=last_exit)
 
     console = Console(file=io.StringIO(), width=80)
     console.print(fleet_view([child("core-0", ""), child("workers-0", "the key is missing " * 9)]))

@@ -1,0 +1,345 @@
+"""The life cycle of a local fleet: start the broker and Redis, supervise the processes, drain them, and stop.
+
+`convoy up` and the demo run it in the foreground, with fixed processes and without an idle limit. In the
+background, it starts the components that commands ask for, and stops when it is idle. `leases.py` has the
+protocol. An idle fleet works on no job: if one is open, its workers are stopped.
+"""
+
+import asyncio
+import os
+import signal
+import socket
+import time
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterator, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+
+import msgspec
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.connection import Connection, connect
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.disk_use import housekeeping
+from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprint, differences, merge_fingerprints
+from codeconvoy.orchestrator.hosting.local.leases import SOCKET, LeaseGrant, LeaseRequest, Say, socket_address
+from codeconvoy.orchestrator.hosting.local.local_fleet import (
+    bring_up,
+    child_environment,
+    create_topics,
+    is_projected,
+    local_service,
+    only_here,
+    service_paths,
+    settings_at,
+)
+from codeconvoy.orchestrator.hosting.local.service_choice import Force
+from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State, Supervisor
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
+from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+
+_POLL_SECONDS = 0.05
+_IDLE_POLL_SECONDS = 0.5
+_LIST_SECONDS = 10.0
+_RECOVER_SECONDS = 60.0
+"""How long an unhealthy process may take to recover, before a waiting command fails with its problems."""
+_MAX_REQUEST_BYTES = 16 * 2**20
+
+FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[None, None, None]]
+"""Takes a job's id and its submitter's environment. Returns when the job has ended, or the event is set."""
+
+
+@contextmanager
+def running_services(settings: Settings, force: Force, say: Say) -> Iterator[Connection]:
+    """Lock the fleet's directory, and keep its broker and Redis running. Raises as `bring_up` does."""
+    with (
+        terminating(),
+        only_here(settings.data),
+        housekeeping(settings.data, settings.cache),
+        ExitStack() as stack,
+    ):
+        yield bring_up(settings, force, say, stack)
+
+
+class LocalFleet:
+    """The processes of a fleet whose broker and Redis run."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        connection: Connection,
+        services: Sequence[Service] = (),
+        fingerprint: Fingerprint | None = None,
+        changed: Callable[[Child], None] = lambda child: None,
+    ) -> None:
+        """A fleet in the foreground has `services`, and the `fingerprint` of this process's environment."""
+        self._settings, self._connection, self._is_foreground = settings, connection, bool(services)
+        self.supervisor = Supervisor(services, child_environment(settings, connection), changed=changed)
+        self.stopping, self.drained, self._hurry = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._fingerprint = fingerprint or {}
+        self._identity: str | None = None
+        """The `fleet_identity` of the command that has started this fleet."""
+        self._children: dict[str, Child] = {}
+        """The process of each component that a command has asked for. A second worker of a role would take
+        partitions from the first, and so interrupt its agents."""
+        self._changing = asyncio.Lock()
+        """Held while processes are added or removed."""
+        self._commands: dict[asyncio.StreamWriter, LeaseRequest | None] = {}
+        """The connected commands, each with its request once its components have been started."""
+        self._detached_jobs: set[asyncio.Task[None]] = set()
+        self._follow_job: FollowJob | None = None
+        self._lingers_until = 0.0
+        self._all_ended_at: list[int] | None = None
+        """The offsets of the projection of jobs at which no job was open."""
+        self._fleet: Fleet | None = None
+        """The clients of this process, once the topics exist."""
+
+    def stop(self) -> None:
+        """Begin to drain the processes. A second call kills them."""
+        if self.stopping.is_set():
+            self._hurry.set()
+        self.stopping.set()
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[Fleet]:
+        """Run the processes until the block ends or a signal arrives. Yields once the topics exist.
+
+        Raises:
+            BadInput: a topic has another partition count than the settings say.
+            Unavailable: the broker can't be reached.
+        """
+        with on_signals(self.stop, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+            supervising = asyncio.create_task(self.supervisor.run(self.stopping, self._hurry))
+            supervising.add_done_callback(lambda _: (self.stopping.set(), self.drained.set()))
+            try:
+                settings = settings_at(self._settings, self._connection)
+                async with self._listening(), connect(settings, os.environ) as fleet:
+                    await create_topics(fleet)  # meanwhile, the processes load their modules
+                    self._fleet = fleet
+                    yield fleet
+                    self.stopping.set()
+                    await asyncio.gather(supervising, *self._detached_jobs)
+            except BaseException:
+                self._hurry.set()
+                raise
+            finally:
+                self.stopping.set()
+                await supervising
+
+    async def run_until_idle(self, starter: socket.socket, follow_job: FollowJob) -> None:
+        """Run in the background. `starter` is connected to the command that has started this process."""
+        self._follow_job = follow_job
+        reader, writer = await asyncio.open_unix_connection(sock=starter, limit=_MAX_REQUEST_BYTES)
+        serving = asyncio.create_task(self._serve(reader, writer, is_starter=True))
+        try:
+            # If the directory is moved, this address follows it, while the broker writes to the old path.
+            with socket_address(self._settings.data) as address:
+                async with self.running():
+                    while not self.stopping.is_set():
+                        if self._is_idle and not _is_same_file(address, self._settings.data / SOCKET):
+                            self._hurry.set()  # the next fleet may start at once
+                            break
+                        await self._stop_if_idle()
+                        await sleep_unless(self.stopping, _IDLE_POLL_SECONDS)
+        finally:
+            serving.cancel()
+
+    @asynccontextmanager
+    async def _listening(self) -> AsyncIterator[None]:
+        with socket_address(self._settings.data) as address:
+            server = await asyncio.start_unix_server(
+                self._serve, address, limit=_MAX_REQUEST_BYTES, start_serving=False
+            )
+            try:
+                os.chmod(address, 0o600)  # a request runs programs as this user
+                await server.start_serving()
+                yield
+            finally:
+                server.close()
+                with suppress(FileNotFoundError):
+                    os.unlink(address)
+
+    async def _serve(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, is_starter: bool = False
+    ) -> None:
+        """Serve one command. If it gets no grant, it starts the next fleet after this one has ended."""
+        self._commands[writer] = None
+        try:
+            with suppress(ConnectionError, asyncio.IncompleteReadError):
+                request = decoding.from_json(await reader.readuntil(), type=LeaseRequest)
+                if is_starter:
+                    self._identity = request.identity
+                if (grant := await self._grant(request, reader, writer)) is not None:
+                    if request.job_id:
+                        self._detach(request)
+                    try:
+                        writer.write(msgspec.json.encode(grant) + b"\n")
+                        await reader.read()
+                    finally:
+                        self._linger(grant.linger_seconds)
+        finally:
+            del self._commands[writer]
+            await self._stop_if_idle()
+            if self.stopping.is_set() and self._is_idle:
+                with suppress(OSError):
+                    # This copy is closed by the end of the process, which the last command waits for.
+                    os.dup(writer.get_extra_info("socket").fileno())
+            writer.close()
+
+    async def _grant(
+        self, request: LeaseRequest, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> LeaseGrant | None:
+        """Answer a request once its components run. Return None if the fleet or the command ends first."""
+        if self._is_foreground:
+            # The submitter's shell need not have the keys and variables that the workers were given.
+            shared = self._fingerprint.keys() & request.fingerprint.keys()
+            return LeaseGrant(frozenset(), None, differences(self._fingerprint, request.fingerprint) & shared)
+        began = time.monotonic()
+        async with self._changing:
+            was_idle = not (self._requests or self._detached_jobs)
+            if was_idle and self._identity is not None and request.identity not in (None, self._identity):
+                self.stopping.set()
+            outdated = await self._provide(request)
+            self._commands[writer] = request
+        while not (self.stopping.is_set() or reader.at_eof()):
+            children = [self._children.get(name) for name in request.components]
+            failure = _find_failure([child for child in children if child], time.monotonic() - began)
+            if failure or await self._is_ready(children):
+                return LeaseGrant(
+                    frozenset(self._children),
+                    failure,
+                    outdated,
+                    0 if failure else self._allowed_linger(request),
+                    max(0, self._lingers_until - began) if was_idle else None,
+                )
+            await asyncio.sleep(_POLL_SECONDS)
+        return None
+
+    async def _provide(self, request: LeaseRequest) -> frozenset[str]:
+        """Start the missing components, after stopping outdated workers that no job needs.
+
+        Returns the parts of the fingerprint in which the remaining workers differ from the request.
+        """
+        others = self._requests
+        is_busy = self._detached_jobs or any(other.has_roles for other in others)
+        if request.fingerprint and request.fingerprint != self._fingerprint and not is_busy:
+            await self._stop_workers()
+            self._fingerprint = request.fingerprint
+        outdated = differences(self._fingerprint, request.fingerprint) if request.fingerprint else frozenset()
+        needed = dict.fromkeys(name for each in (request, *others) for name in each.components)
+        missing = [name for name in needed if name not in self._children]
+        if not set(missing) <= set(READERS):
+            self._fingerprint = merge_fingerprints(self._fingerprint, request.fingerprint)
+        self._start("core", 1, [name for name in missing if name in FOLDS], request)
+        self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
+        return outdated
+
+    def _start(self, name: str, stage: int, components: Sequence[str], request: LeaseRequest) -> None:
+        """Start one process for these components, in the environment of a request."""
+        if not components or self.stopping.is_set():
+            return
+        names = {child.service.name for child in self.supervisor.children}
+        number = next(number for number in count() if f"{name}-{number}" not in names)
+        service = local_service(self._settings.data.resolve(), name, ("host", *components), stage, number)
+        directory = Path(os.fsdecode(request.directory)) if request.directory else None
+        environment = child_environment(self._settings, self._connection, request.variables)
+        child = self.supervisor.add(replace(service, directory=directory), environment)
+        self._children |= dict.fromkeys(components, child)
+
+    @property
+    def _workers(self) -> set[Child]:
+        """The processes that advance jobs. The others only fold the logs, in any environment alike."""
+        return {child for name, child in self._children.items() if name not in READERS}
+
+    async def _stop_workers(self) -> None:
+        if not self.stopping.is_set():  # otherwise the supervisor drains them
+            workers = self._workers
+            self._children = {name: child for name, child in self._children.items() if child not in workers}
+            await self.supervisor.remove(workers, self._hurry)
+
+    async def _is_ready(self, children: Collection[Child | None]) -> bool:
+        """None stands for a process that is being replaced."""
+        if self._fleet is None or not all(child and child.status for child in children):
+            return False
+        return not children or await is_projected(self._fleet)
+
+    def _allowed_linger(self, request: LeaseRequest) -> float:
+        if self._connection.embedded:
+            # The next command should try for a real broker. But only this one has a detached job's result.
+            return request.linger_seconds if request.job_id else 0
+        # Idle workers on a broker that others use, too, would take their tasks.
+        is_ours_alone = not self._settings.kafka and service_paths(self._settings).has_local_logs
+        return request.linger_seconds if is_ours_alone else 0
+
+    def _linger(self, seconds: float) -> None:
+        self._lingers_until = max(self._lingers_until, time.monotonic() + seconds)
+
+    def _detach(self, request: LeaseRequest) -> None:
+        def release(following: "asyncio.Task[None]") -> None:
+            self._detached_jobs.remove(following)
+            self._linger(self._allowed_linger(request))
+
+        assert self._fleet is not None and self._follow_job is not None, "only the background detaches jobs"
+        following = asyncio.create_task(
+            self._follow_job(self._fleet, request.job_id, request.variables, self.stopping)
+        )
+        self._detached_jobs.add(following)
+        following.add_done_callback(release)
+
+    @property
+    def _requests(self) -> list[LeaseRequest]:
+        return [request for request in self._commands.values() if request is not None]
+
+    @property
+    def _is_idle(self) -> bool:
+        return not (self._is_foreground or self._commands or self._detached_jobs)
+
+    async def _stop_if_idle(self) -> None:
+        """Stop an idle fleet whose time is up. Until then, stop only workers that could spend money."""
+        async with self._changing:
+            if self.stopping.is_set() or not self._is_idle:
+                return
+            is_broken = any(child.state is State.CRASH_LOOP for child in self.supervisor.children)
+            if is_broken or time.monotonic() >= self._lingers_until:
+                self.stopping.set()
+            elif self._workers and await self._may_have_open_job():
+                await self._stop_workers()
+
+    async def _may_have_open_job(self) -> bool:
+        if (fleet := self._fleet) is None:
+            return True
+        no_fields = dict.fromkeys(range(fleet.topics.partitions), ())
+        try:
+            async with asyncio.timeout(_LIST_SECONDS):
+                offsets = [state.offset for state in (await fleet.store(JOBS).load_all(no_fields)).values()]
+                if offsets == self._all_ended_at:  # a long history takes long to list
+                    return False
+                if not all(job.ended for job in await fleet.jobs().jobs()):
+                    return True
+        except (Unavailable, RedisError, TimeoutError):
+            return True
+        self._all_ended_at = offsets
+        return False
+
+
+def _find_failure(children: Sequence[Child], waited_seconds: float) -> tuple[str, str] | None:
+    """Return the reason and the remedy if one of these processes does not start."""
+    for child in children:
+        if child.state is State.CRASH_LOOP:
+            return f"{child.service.name} {child.last_exit}", f"See {child.service.log}"
+        if child.status and child.status.problems and waited_seconds > _RECOVER_SECONDS:
+            return "; ".join(child.status.problems), f"See {child.service.log}"
+    return None
+
+
+def _is_same_file(first: str, second: Path) -> bool:
+    try:
+        return os.path.samefile(first, second)
+    except OSError:
+        return False

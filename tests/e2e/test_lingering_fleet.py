@@ -165,6 +165,11 @@ def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
     warning = " ".join(user.shown.decode().partition("their values of:")[2].split())
     assert warning.startswith("toolchains and shared files, COLOUR."), user.shown
     assert "+red" in git(user.repository, "log", "--all", "-p", "--", "second.txt")
+
+    roles = user.repository.with_name("roles.toml")
+    roles.write_text(roles.read_text() + roles.read_text().replace("roles.script", "roles.added"))
+    added = user.type("run", "--agent", "added", "RUN echo 3 > third.txt", COLOUR="red")
+    assert added.wait(300) == 0, user.shown
     assert not has_ended(agent)
     user.script(*CONVOY, "down")
 

@@ -23,7 +23,12 @@ from codeconvoy.orchestrator.fleet.connection import Connection, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.disk_use import housekeeping
-from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprint, differences, merge_fingerprints
+from codeconvoy.orchestrator.hosting.local.fingerprints import (
+    ROLES,
+    Fingerprint,
+    differences,
+    merge_fingerprints,
+)
 from codeconvoy.orchestrator.hosting.local.leases import SOCKET, LeaseGrant, LeaseRequest, Say, socket_address
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
     bring_up,
@@ -229,9 +234,12 @@ class LocalFleet:
         others = self._requests
         is_busy = self._detached_jobs or any(other.has_roles for other in others)
         if request.fingerprint and request.fingerprint != self._fingerprint and not is_busy:
-            await self._stop_workers()
+            await self._stop_processes(self._workers)
             self._fingerprint = request.fingerprint
         outdated = differences(self._fingerprint, request.fingerprint) if request.fingerprint else frozenset()
+        if ROLES in outdated and request.has_roles and (core := self._children.get("orchestrator")):
+            # It would refuse a job with a role that it does not know. Its restart interrupts no agent.
+            await self._stop_processes({core})
         needed = dict.fromkeys(name for each in (request, *others) for name in each.components)
         missing = [name for name in needed if name not in self._children]
         if not set(missing) <= set(READERS):
@@ -257,11 +265,10 @@ class LocalFleet:
         """The processes that advance jobs. The others only fold the logs, in any environment alike."""
         return {child for name, child in self._children.items() if name not in READERS}
 
-    async def _stop_workers(self) -> None:
+    async def _stop_processes(self, children: Collection[Child]) -> None:
         if not self.stopping.is_set():  # otherwise the supervisor drains them
-            workers = self._workers
-            self._children = {name: child for name, child in self._children.items() if child not in workers}
-            await self.supervisor.remove(workers, self._hurry)
+            self._children = {name: child for name, child in self._children.items() if child not in children}
+            await self.supervisor.remove(children, self._hurry)
 
     async def _is_ready(self, children: Collection[Child | None]) -> bool:
         """None stands for a process that is being replaced."""
@@ -309,7 +316,7 @@ class LocalFleet:
             if is_broken or time.monotonic() >= self._lingers_until:
                 self.stopping.set()
             elif self._workers and await self._may_have_open_job():
-                await self._stop_workers()
+                await self._stop_processes(self._workers)
 
     async def _may_have_open_job(self) -> bool:
         if (fleet := self._fleet) is None:

@@ -18,6 +18,8 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.connection": ("orchestrator.fleet.connection",),
     "orchestrator.demo": ("orchestrator.ui.demo",),
     "orchestrator.history": ("orchestrator.views.history",),
+    "orchestrator.hosting.container.plan": ("orchestrator.hosting.container.launcher",),
+    "orchestrator.hosting.local.maven_repositories": ("orchestrator.hosting.local.jar_download",),
     "orchestrator.jobs": (
         "orchestrator.actions",
         "orchestrator.job_file",

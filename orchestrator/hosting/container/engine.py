@@ -42,7 +42,7 @@ class ContainerEngine:
     def sandbox_options(self) -> list[str]:
         """The options without which the sandbox can't create its namespaces and mount its /proc."""
         own = ["unmask=ALL"] if self.is_podman else ["systempaths=unconfined", "seccomp=unconfined"]
-        return [f"--security-opt={one}" for one in (*own, "apparmor=unconfined", "label=disable")]
+        return [f"--security-opt={option}" for option in (*own, "apparmor=unconfined", "label=disable")]
 
     @property
     def memory_warning(self) -> str:

@@ -42,9 +42,9 @@ def build_context() -> dict[str, bytes]:
 def _requirements(own: metadata.Distribution) -> Iterator[str]:
     """Yield the versions that are installed here, with those of the extras that the user has chosen."""
     for line in own.requires or ():
-        if (found := _REQUIREMENT.match(line)) and found[1] != "codeconvoy":
+        if (match := _REQUIREMENT.match(line)) and match[1] != "codeconvoy":
             try:
-                yield f"{found[0]}=={metadata.version(found[1])}"
+                yield f"{match[0]}=={metadata.version(match[1])}"
             except metadata.PackageNotFoundError:
                 if "extra ==" not in line:  # it is meant for Linux
                     yield line
@@ -53,9 +53,9 @@ def _requirements(own: metadata.Distribution) -> Iterator[str]:
 def _version_of(program: str) -> str:
     """Return the version of the user's own agent. One that is older than a model may refuse it."""
     with suppress(OSError):  # it need not be installed outside the container
-        said = run_program([program, "--version"], _VERSION_SECONDS).check()
-        if found := _VERSION.search(said.printed):
-            return found[0]
+        result = run_program([program, "--version"], _VERSION_SECONDS).check()
+        if match := _VERSION.search(result.printed):
+            return match[0]
     return "latest"
 
 

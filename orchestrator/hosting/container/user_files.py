@@ -58,37 +58,37 @@ class UserFiles:
 
 def find_user_files(settings: Settings, environment: Mapping[str, str], git: Mapping[str, str]) -> UserFiles:
     """Return the files that the settings, the variables and git's configuration lead to."""
-    found = UserFiles()
+    files = UserFiles()
     for target, source in _settings_files(environment, git):
-        if target not in found.sources and os.path.exists(source):
-            found.sources[target] = _real(source)
-            found.sources |= _linked_files(_real(source), target)
-    if aws := found.sources.get(HOME / ".aws"):
+        if target not in files.sources and os.path.exists(source):
+            files.sources[target] = _real(source)
+            files.sources |= _linked_files(_real(source), target)
+    if aws := files.sources.get(HOME / ".aws"):
         caches = {HOME / ".aws" / name: aws / name for name in _AWS_TOKEN_CACHES}
-        found.writable = {
-            place: one for place, one in caches.items() if os.path.isdir(one) and _real(one) == one
+        files.writable = {
+            place: cache for place, cache in caches.items() if os.path.isdir(cache) and _real(cache) == cache
         }
 
     def show(path: str) -> str:
         real = _real(path)
         if os.path.exists(real):  # else the command reports it
-            found.sources[real] = real
+            files.sources[real] = real
         return str(real)
 
-    found.variables = {name: show(path) for name in _NAMING_FILES if (path := environment.get(name))}
+    files.variables = {name: show(path) for name in _NAMING_FILES if (path := environment.get(name))}
     shared = []
     for name, given in map(split_entry, settings.sandbox_files):
         # The file may be a symlink that leads out of the repository; its own place decides who gets it.
         place = _real(Path(given).parent) / Path(given).name
         if os.path.exists(place):
-            found.sources[place] = _real(place)
+            files.sources[place] = _real(place)
             if place.is_symlink():
-                found.sources[_destination(place, place)] = _real(place)
+                files.sources[_destination(place, place)] = _real(place)
         shared.append(f"{name}={place}" if name else str(place))
-    found.sources |= {Path(one): _real(one) for one in settings.sandbox_paths if os.path.exists(one)}
+    files.sources |= {Path(path): _real(path) for path in settings.sandbox_paths if os.path.exists(path)}
     lists = {"CONVOY_SANDBOX_FILES": shared, "CONVOY_SANDBOX_PATHS": list(settings.sandbox_paths)}
-    found.variables |= {name: ":".join(entries) for name, entries in lists.items() if entries}
-    return found
+    files.variables |= {name: ":".join(entries) for name, entries in lists.items() if entries}
+    return files
 
 
 def _real(path: str | Path) -> Path:
@@ -120,13 +120,13 @@ def _linked_files(folder: Path, target: Path) -> dict[Path, Path]:
     Only the folder's own entries and the agents' instructions count: the rest is history, which changes.
     """
     personal = (preset.personal for preset in presets().values() if preset.personal)
-    folders = {"managed-settings.d", *(glob for one in personal for glob in one.paths)}
+    folders = {"managed-settings.d", *(glob for setup in personal for glob in setup.paths)}
     globs = ["*", *(f"{name}{'/*' * depth}" for name in sorted(folders) for depth in range(1, _LINK_DEPTH))]
-    found: dict[Path, Path] = {}
+    links: dict[Path, Path] = {}
     for path in (path for glob in globs for path in sorted(folder.glob(glob))):
         if path.is_symlink() and os.path.exists(path) and _real(path.parent) == path.parent:
-            found[_destination(path, target / path.relative_to(folder))] = _real(path)
-    return {place: source for place, source in found.items() if not place.is_relative_to(target)}
+            links[_destination(path, target / path.relative_to(folder))] = _real(path)
+    return {place: source for place, source in links.items() if not place.is_relative_to(target)}
 
 
 def _destination(link: Path, place: Path) -> Path:

@@ -88,9 +88,9 @@ def note_beside(log: Path) -> Path:
 def end_left_over(log: Path, seconds: float = STOP_SECONDS) -> None:
     """End the daemon that writes this log and whose parent is gone: SIGTERM, then SIGKILL after `seconds`.
 
-    One that this very process started is ended as well: whoever calls this is about to start the only
-    one that shall run. A process that merely has the pid of the note is left alone, and a note that
-    can't be read is none: those that are written here are written whole.
+    A daemon of this process is ended as well, since the caller is about to start its successor. Another
+    process that has got the same pid is left alone. Notes are written atomically, so an unreadable one is
+    ignored.
 
     Raises:
         Unavailable: its parent runs, or it can't be ended.
@@ -101,18 +101,17 @@ def end_left_over(log: Path, seconds: float = STOP_SECONDS) -> None:
     with suppress(psutil.NoSuchProcess):
         # Taken before it is compared: it stays the same process, whoever gets its pid.
         process = psutil.Process(note.pid)
-        now = _look(note.name, process)
+        now = _identify(note.name, process)
         if now is not None and msgspec.structs.replace(now, parent=note.parent) == note:
             if now.parent == note.parent != os.getpid():
                 reason = f"process {note.pid}, which process {note.parent} started, writes {log}"
                 raise Unavailable(note.name, reason, f"Stop process {note.parent} first")
             _end(note.name, process, seconds)
-            said = "%s: process %d was left over by an earlier start that was killed; it has been ended"
-            logger.warning(said, note.name, note.pid)
+            logger.warning("%s: stopped process %d, which a killed fleet had left over", note.name, note.pid)
     note_beside(log).unlink(missing_ok=True)
 
 
-def _look(name: str, process: psutil.Process) -> _Note | None:
+def _identify(name: str, process: psutil.Process) -> _Note | None:
     """Identify a running process. Return None if it has ended, or may not be inspected.
 
     Also for one that the kernel is just starting or ending: it has no command line for a moment.
@@ -172,14 +171,14 @@ def describe_exit(status: int, last_words: Callable[[], str]) -> str:
 
 def cause_in(log: str) -> str:
     """Return the line of a daemon's log that best explains its end, without its timestamp."""
-    found = (lines[-1] for pattern in _CAUSES if (lines := pattern.findall(log)))
-    return str(next(found, "it logged nothing")).strip().rstrip(".")[:_CAUSE_CHARS]
+    causes = (lines[-1] for pattern in _CAUSES if (lines := pattern.findall(log)))
+    return str(next(causes, "it logged nothing")).strip().rstrip(".")[:_CAUSE_CHARS]
 
 
 class Daemon:
     """One child process whose output goes to a log file. It can be started again after it ended.
 
-    No two run with one log: what an owner that was killed has left over is ended first.
+    Two daemons never share a log: the daemon of a killed owner is ended first.
     """
 
     def __init__(
@@ -296,7 +295,7 @@ class Daemon:
         if (pid := self.pid) is None:
             return False
         # It was not waited for, so nobody else has its pid.
-        note = _look(self.name, psutil.Process(pid))
+        note = _identify(self.name, psutil.Process(pid))
         path = note_beside(self.log)
         if note is not None and note != _read_note(path):
             partial = path.with_name(f".{path.name}.{os.getpid()}")

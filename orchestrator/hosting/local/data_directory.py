@@ -56,8 +56,8 @@ def foreign_history(data: Path) -> Path | None:
     if is_fleets_own(data):
         return None
     has_run = (data / "kafka" / "logs").is_dir()
-    found = (path for name in HISTORY for path in data.glob(f"{name}/*"))
-    return next((path for path in found if not (has_run and _SERVICE_FILE.fullmatch(path.name))), None)
+    paths = (path for name in HISTORY for path in data.glob(f"{name}/*"))
+    return next((path for path in paths if not (has_run and _SERVICE_FILE.fullmatch(path.name))), None)
 
 
 def make_private(folder: Path) -> None:

@@ -75,11 +75,11 @@ def parts_of(data: Path, cache: Path) -> list[StoredPart]:
 def measure(paths: Iterable[Path]) -> int:
     """Return the bytes that the files below these folders take on disk. Hard links count once."""
     sizes: dict[tuple[int, int], int] = {}
-    for folder, _, names in (found for path in paths for found in os.walk(path)):
+    for folder, _, names in (entry for path in paths for entry in os.walk(path)):
         for name in names:
             with suppress(OSError):  # a running fleet has just removed it
-                about = os.lstat(os.path.join(folder, name))
-                sizes[about.st_dev, about.st_ino] = about.st_blocks * 512
+                stat = os.lstat(os.path.join(folder, name))
+                sizes[stat.st_dev, stat.st_ino] = stat.st_blocks * 512
     return sum(sizes.values())
 
 
@@ -184,8 +184,8 @@ def _entry(data: Path, cache: Path) -> Path:
 
 
 def _logs(data: Path) -> list[Path]:
-    found = [log for folder in (LOGS, *HISTORY) for log in data.glob(f"{folder}/*.log")]
-    return found if is_fleets_own(data) else [log for log in found if _LOG_NAME.fullmatch(log.name)]
+    logs = [log for folder in (LOGS, *HISTORY) for log in data.glob(f"{folder}/*.log")]
+    return logs if is_fleets_own(data) else [log for log in logs if _LOG_NAME.fullmatch(log.name)]
 
 
 def _older(log: Path) -> Path:

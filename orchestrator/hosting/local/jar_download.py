@@ -1,10 +1,12 @@
-"""Fetches pinned jars from this machine or from a Maven repository."""
+"""Fetches pinned jars from this machine, or from the Maven repository that the user's settings.xml names."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
+from xml.etree.ElementTree import Element, ParseError
 
 import httpx2
 import tenacity
@@ -13,12 +15,61 @@ from packageurl.contrib.purl2url import DEFAULT_MAVEN_REPOSITORY
 from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn
 
-from codeconvoy.orchestrator.hosting.local.maven_repositories import MavenRepositories, find_repositories
 from codeconvoy.orchestrator.hosting.local.pinned_jars import SHOWS_DOWNLOADS, Jar, read_intact
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.isolation.toolchains.maven_settings import parse_maven_files, server_login
+from codeconvoy.workers.isolation.toolchains.tool_settings import ToolSettings
 
 ATTEMPTS = 3
 _TIMEOUT = httpx2.Timeout(30.0, connect=10.0)
+_CENTRAL = "central"
+
+
+@dataclass(frozen=True, slots=True)
+class MavenRepositories:
+    """The places that Maven would look in."""
+
+    local: Path
+    mirror: str = field(default="", repr=False)
+    """A URL, perhaps with a password. Empty: Maven Central itself."""
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The mirror's login."""
+
+
+def find_repositories(environment: Mapping[str, str]) -> MavenRepositories:
+    """Read the user's settings, then those of the installed Maven. MVNW_REPOURL overrides their mirror.
+
+    Raises:
+        BadInput: a settings file can't be read.
+    """
+    user, settings = ToolSettings(environment), Element("settings")
+    try:
+        for file in parse_maven_files(user):
+            settings.extend(file)
+    except ParseError as error:
+        raise BadInput("Maven's settings.xml", f"it is not valid XML: {error}", "Correct it") from error
+    local = Path(settings.findtext("localRepository") or user.home / ".m2" / "repository")
+    if url := environment.get("MVNW_REPOURL"):
+        return MavenRepositories(local, url)
+    mirror = _mirror_of_central(settings.findall("mirrors/mirror"))
+    if mirror is None:
+        return MavenRepositories(local)
+    servers = (
+        server
+        for server in settings.findall("servers/server")
+        if server.findtext("id") == mirror.findtext("id")
+    )
+    login = next(map(server_login, servers), "")
+    return MavenRepositories(local, mirror.findtext("url", ""), {"Authorization": login} if login else {})
+
+
+def _mirror_of_central(mirrors: Sequence[Element]) -> Element | None:
+    """Choose as Maven does: a mirror of exactly this repository, else the first whose patterns match."""
+    for mirror in sorted(mirrors, key=lambda mirror: mirror.findtext("mirrorOf") != _CENTRAL):
+        patterns = {pattern.strip() for pattern in mirror.findtext("mirrorOf", "").split(",")}
+        if patterns & {_CENTRAL, "*", "external:*"} and f"!{_CENTRAL}" not in patterns:
+            return mirror
+    return None
 
 
 class _WrongContent(Exception):

@@ -61,15 +61,15 @@ def read_outages(data: Path) -> Mapping[str, str]:
     with suppress(OSError):
         for _ in range(3):  # it may be read in the middle of a write
             with suppress(msgspec.DecodeError):
-                found = decoding.from_json((data / OUTAGES_FILE).read_bytes(), type=dict[str, str])
-                return found if is_locked(data / FLEET_FILE) else {}
+                causes = decoding.from_json((data / OUTAGES_FILE).read_bytes(), type=dict[str, str])
+                return causes if is_locked(data / FLEET_FILE) else {}
     return {}
 
 
 def uses_local_fleet(settings: Settings) -> bool:
     """Whether a fleet is up in the directory of these settings, and they name no other one."""
-    found = read_connection(settings.data)
-    return found is not None and settings.kafka in ("", found.kafka) and settings.redis in ("", found.redis)
+    local = read_connection(settings.data)
+    return local is not None and settings.kafka in ("", local.kafka) and settings.redis in ("", local.redis)
 
 
 def outages_of(settings: Settings) -> Mapping[str, str]:

@@ -19,7 +19,7 @@ async def choose_roles(
         wanted: names of roles, separated by commas; None: all that can run.
 
     Raises:
-        BadInput: none is named, or one that is does not exist or can't run.
+        BadInput: `wanted` is empty, or names a role that does not exist or can't run.
     """
     names = [name.strip() for name in (wanted or "").split(",") if name.strip()]
     if wanted is not None and not names:
@@ -28,23 +28,25 @@ async def choose_roles(
         if name not in known:
             raise BadInput("roles", f"unknown role {name!r}", f"Use some of: {', '.join(sorted(known))}")
     chosen = list(dict.fromkeys(names or sorted(known)))
-    why = await asyncio.gather(
-        *(asyncio.to_thread(_reason_against, known[name], credentials) for name in chosen)
+    errors = await asyncio.gather(
+        *(asyncio.to_thread(_find_error, known[name], credentials) for name in chosen)
     )
-    left = {name: bad for name, bad in zip(chosen, why, strict=True) if bad is not None}
+    left = {name: error for name, error in zip(chosen, errors, strict=True) if error is not None}
     able = [name for name in chosen if name not in left]
-    checks = await check_models([known[name] for name in able], credentials)
-    left |= {name: c.bad for name, said in checks.items() for c in said if c.bad is not None}
+    results = await check_models([known[name] for name in able], credentials)
+    left |= {name: check.bad for name, checks in results.items() for check in checks if check.bad is not None}
     if names and left:
         raise next(iter(left.values()))
-    notes = dict.fromkeys(f"{c.server}: {c.note}" for said in checks.values() for c in said if c.note)
+    notes = dict.fromkeys(
+        f"{check.server}: {check.note}" for checks in results.values() for check in checks if check.note
+    )
     return tuple(name for name in able if name not in left), left, tuple(notes)
 
 
-def _reason_against(role: Role, credentials: Credentials) -> BadInput | None:
-    """Return why a role can't be done here; None if it can."""
+def _find_error(role: Role, credentials: Credentials) -> BadInput | None:
+    """Return why a role can't run here; None if it can."""
     try:
         check_role(role, credentials)
-    except BadInput as bad:
-        return bad
+    except BadInput as error:
+        return error
     return None

@@ -123,12 +123,14 @@ def keeping(
         folders: all that the fleet writes to.
         say: is called from other threads.
     """
-    kept = {name: one for name, one in services.items() if isinstance(one, Restartable)}
+    kept = {name: service for name, service in services.items() if isinstance(service, Restartable)}
     stop = threading.Event()
     with recording_outages(data, tuple(kept)) as record, OutageNotes(data, folders, say).printing():
         threads = [
-            threading.Thread(target=ServiceKeeper(one, data, partial(record, name), stop).run, daemon=True)
-            for name, one in kept.items()
+            threading.Thread(
+                target=ServiceKeeper(service, data, partial(record, name), stop).run, daemon=True
+            )
+            for name, service in kept.items()
         ]
         for thread in threads:
             thread.start()

@@ -455,7 +455,7 @@ def docker_answers() -> bool:
 
 
 class _ComposeService:
-    """One service of a compose file, its published port found by asking."""
+    """A service of a compose file. Docker reports its published port."""
 
     kind = "docker"
 

@@ -12,7 +12,7 @@ import pytest
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine
 from codeconvoy.orchestrator.hosting.container.image import build_context, image_tag
-from codeconvoy.orchestrator.hosting.container.plan import DATA, plan_container
+from codeconvoy.orchestrator.hosting.container.launcher import DATA, plan_container
 from codeconvoy.orchestrator.hosting.container.user_files import HOME, UserFiles, find_user_files
 from codeconvoy.orchestrator.ui.board.address import listening
 from codeconvoy.schemas.errors import BadInput

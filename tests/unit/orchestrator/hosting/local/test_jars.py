@@ -5,8 +5,8 @@ from hashlib import sha256
 
 import pytest
 
+from codeconvoy.orchestrator.hosting.local.jar_download import find_repositories
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.maven_repositories import find_repositories
 from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, fetch_local_kafka
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from tests.support.maven_mirror import maven_mirror

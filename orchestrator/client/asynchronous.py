@@ -25,8 +25,8 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import (
     keep_working,
     preview_here,
 )
-from codeconvoy.orchestrator.hosting.local.leases import Say, has_fleet, has_history, has_standing_fleet
 from codeconvoy.orchestrator.hosting.local.outages import read_patiently
+from codeconvoy.orchestrator.hosting.local.reservations import Say, has_fleet, has_history, has_standing_fleet
 from codeconvoy.orchestrator.job_file.loading import load, roles_asked
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, locate
 from codeconvoy.orchestrator.views.job_report import JobEvent, JobReport, events_between, report_of

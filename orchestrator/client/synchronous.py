@@ -9,7 +9,7 @@ from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from codeconvoy.orchestrator.client.asynchronous import AsyncClient, logger
-from codeconvoy.orchestrator.hosting.local.leases import Say
+from codeconvoy.orchestrator.hosting.local.reservations import Say
 from codeconvoy.orchestrator.views.job_report import JobEvent
 
 P = ParamSpec("P")

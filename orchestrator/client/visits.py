@@ -15,8 +15,8 @@ from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.leases import LeaseGrant, Say, stored_lease
 from codeconvoy.orchestrator.hosting.local.pinned_jars import SHOWS_DOWNLOADS
+from codeconvoy.orchestrator.hosting.local.reservations import FleetGrant, Say, reserve_stored
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 
@@ -28,7 +28,7 @@ class FleetVisit:
     """A connection to a fleet."""
 
     fleet: Fleet
-    grant: LeaseGrant | None
+    grant: FleetGrant | None
     """None on a standing fleet."""
 
     def is_idle(self, job: JobState) -> bool:
@@ -47,7 +47,7 @@ async def visit_fleet(settings: Settings, say: Say, *, writes: bool = False) -> 
     """
     try:
         async with (
-            in_thread(stored_lease(settings, say, writes=writes, lingers=True)) as grant,
+            in_thread(reserve_stored(settings, say, writes=writes, lingers=True)) as grant,
             connect(settings, os.environ) as fleet,
         ):
             await check_partitions(fleet.bus, fleet.topics)

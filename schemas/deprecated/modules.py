@@ -19,6 +19,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.demo": ("orchestrator.ui.demo",),
     "orchestrator.history": ("orchestrator.views.history",),
     "orchestrator.hosting.container.plan": ("orchestrator.hosting.container.launcher",),
+    "orchestrator.hosting.local.leases": ("orchestrator.hosting.local.reservations",),
     "orchestrator.hosting.local.maven_repositories": ("orchestrator.hosting.local.jar_download",),
     "orchestrator.jobs": (
         "orchestrator.actions",

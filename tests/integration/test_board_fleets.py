@@ -12,8 +12,8 @@ from playwright.sync_api import expect
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.leases import LOCK
 from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
+from codeconvoy.orchestrator.hosting.local.reservations import LOCK
 from codeconvoy.orchestrator.hosting.local.services import LocalKafka, LocalRedis
 from tests.support.browser import WAIT_MS, at_terminal, chromium, inspect, opened, printed_link
 from tests.support.command_line import Command

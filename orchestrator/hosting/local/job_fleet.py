@@ -32,15 +32,15 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     TOOLS,
     take_fingerprint,
 )
-from codeconvoy.orchestrator.hosting.local.leases import (
+from codeconvoy.orchestrator.hosting.local.outages import printing_outages, read_patiently
+from codeconvoy.orchestrator.hosting.local.reservations import (
     Say,
     compare_with_foreground,
     has_history,
     has_standing_fleet,
     is_on_demand,
-    lease,
+    reserve,
 )
-from codeconvoy.orchestrator.hosting.local.outages import printing_outages, read_patiently
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
@@ -129,7 +129,7 @@ def hand_over(
     """Do what `start_job` does, inside of `fleet_for_job`."""
 
     def detach(job_id: str) -> None:
-        with lease(settings, (), say, job_id, lingers=lingers) as grant:
+        with reserve(settings, (), say, job_id, lingers=lingers) as grant:
             if grant is None and settings.notify:
                 say("Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY")
 
@@ -147,7 +147,7 @@ def keep_working(settings: Settings, job_id: str, spec: JobSpec, say: Say) -> No
     """Let a job that is open go on without this process. Blocks and raises as `start_job` does."""
     with (
         fleet_for_job(settings, roles_asked(spec), spec.parallel, say, lingers=True),
-        lease(settings, (), say, job_id, lingers=True),
+        reserve(settings, (), say, job_id, lingers=True),
     ):
         pass
 
@@ -173,7 +173,7 @@ def fleet_for_job(
         yield FleetKind.STANDING
         return
     sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
-    hold = partial(lease, sized, say=say, lingers=lingers, fingerprint=take_fingerprint(sized))
+    hold = partial(reserve, sized, say=say, lingers=lingers, fingerprint=take_fingerprint(sized))
     may_have_jobs = has_history(settings) or settings.kafka
     with ExitStack() as stack:
         # Checking a role may take seconds, and a worker that stays has done it.

@@ -1,8 +1,8 @@
 """The life cycle of a local fleet: start the broker and Redis, supervise the processes, drain them, and stop.
 
 `convoy up` and the demo run it in the foreground, with fixed processes and without an idle limit. In the
-background, it starts the components that commands ask for, and stops when it is idle. `leases.py` has the
-protocol. An idle fleet works on no job: if one is open, its workers are stopped.
+background, it starts the components that commands ask for, and stops when it is idle. `reservations.py` has
+the protocol. An idle fleet works on no job: if one is open, its workers are stopped.
 """
 
 import asyncio
@@ -29,7 +29,6 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     differences,
     merge_fingerprints,
 )
-from codeconvoy.orchestrator.hosting.local.leases import SOCKET, LeaseGrant, LeaseRequest, Say, socket_address
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
     bring_up,
     child_environment,
@@ -39,6 +38,13 @@ from codeconvoy.orchestrator.hosting.local.local_fleet import (
     only_here,
     service_paths,
     settings_at,
+)
+from codeconvoy.orchestrator.hosting.local.reservations import (
+    SOCKET,
+    FleetGrant,
+    FleetRequest,
+    Say,
+    socket_address,
 )
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State, Supervisor
@@ -95,7 +101,7 @@ class LocalFleet:
         partitions from the first, and so interrupt its agents."""
         self._changing = asyncio.Lock()
         """Held while processes are added or removed."""
-        self._commands: dict[asyncio.StreamWriter, LeaseRequest | None] = {}
+        self._commands: dict[asyncio.StreamWriter, FleetRequest | None] = {}
         """The connected commands, each with its request once its components have been started."""
         self._detached_jobs: set[asyncio.Task[None]] = set()
         self._follow_job: FollowJob | None = None
@@ -177,7 +183,7 @@ class LocalFleet:
         self._commands[writer] = None
         try:
             with suppress(ConnectionError, asyncio.IncompleteReadError):
-                request = decoding.from_json(await reader.readuntil(), type=LeaseRequest)
+                request = decoding.from_json(await reader.readuntil(), type=FleetRequest)
                 if is_starter:
                     self._identity = request.identity
                 if (grant := await self._grant(request, reader, writer)) is not None:
@@ -198,13 +204,13 @@ class LocalFleet:
             writer.close()
 
     async def _grant(
-        self, request: LeaseRequest, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> LeaseGrant | None:
+        self, request: FleetRequest, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> FleetGrant | None:
         """Answer a request once its components run. Return None if the fleet or the command ends first."""
         if self._is_foreground:
             # The submitter's shell need not have the keys and variables that the workers were given.
             shared = self._fingerprint.keys() & request.fingerprint.keys()
-            return LeaseGrant(frozenset(), None, differences(self._fingerprint, request.fingerprint) & shared)
+            return FleetGrant(frozenset(), None, differences(self._fingerprint, request.fingerprint) & shared)
         began = time.monotonic()
         async with self._changing:
             was_idle = not (self._requests or self._detached_jobs)
@@ -216,7 +222,7 @@ class LocalFleet:
             children = [self._children.get(name) for name in request.components]
             failure = _find_failure([child for child in children if child], time.monotonic() - began)
             if failure or await self._is_ready(children):
-                return LeaseGrant(
+                return FleetGrant(
                     frozenset(self._children),
                     failure,
                     outdated,
@@ -226,7 +232,7 @@ class LocalFleet:
             await asyncio.sleep(_POLL_SECONDS)
         return None
 
-    async def _provide(self, request: LeaseRequest) -> frozenset[str]:
+    async def _provide(self, request: FleetRequest) -> frozenset[str]:
         """Start the missing components, after stopping outdated workers that no job needs.
 
         Returns the parts of the fingerprint in which the remaining workers differ from the request.
@@ -248,7 +254,7 @@ class LocalFleet:
         self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
         return outdated
 
-    def _start(self, name: str, stage: int, components: Sequence[str], request: LeaseRequest) -> None:
+    def _start(self, name: str, stage: int, components: Sequence[str], request: FleetRequest) -> None:
         """Start one process for these components, in the environment of a request."""
         if not components or self.stopping.is_set():
             return
@@ -276,7 +282,7 @@ class LocalFleet:
             return False
         return not children or await is_projected(self._fleet)
 
-    def _allowed_linger(self, request: LeaseRequest) -> float:
+    def _allowed_linger(self, request: FleetRequest) -> float:
         if self._connection.embedded:
             # The next command should try for a real broker. But only this one has a detached job's result.
             return request.linger_seconds if request.job_id else 0
@@ -287,7 +293,7 @@ class LocalFleet:
     def _linger(self, seconds: float) -> None:
         self._lingers_until = max(self._lingers_until, time.monotonic() + seconds)
 
-    def _detach(self, request: LeaseRequest) -> None:
+    def _detach(self, request: FleetRequest) -> None:
         def release(following: "asyncio.Task[None]") -> None:
             self._detached_jobs.remove(following)
             self._linger(self._allowed_linger(request))
@@ -300,7 +306,7 @@ class LocalFleet:
         following.add_done_callback(release)
 
     @property
-    def _requests(self) -> list[LeaseRequest]:
+    def _requests(self) -> list[FleetRequest]:
         return [request for request in self._commands.values() if request is not None]
 
     @property

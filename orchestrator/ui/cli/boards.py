@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.hosting.local.leases import is_on_demand
+from codeconvoy.orchestrator.hosting.local.reservations import is_on_demand
 from codeconvoy.orchestrator.ui.board.address import BoardLink, announced, announced_link, listening
 from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.urls import job_url

@@ -27,8 +27,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.hosting.local.leases import stored_lease
 from codeconvoy.orchestrator.hosting.local.outages import printing_outages
+from codeconvoy.orchestrator.hosting.local.reservations import reserve_stored
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
 T = TypeVar("T")
@@ -148,13 +148,13 @@ def is_attended() -> bool:
 
 @contextmanager
 def stored_fleet(*, writes: bool = False, may_linger: bool = True) -> Iterator[None]:
-    """Hold a `stored_lease` on the fleet of this directory.
+    """Hold a `reserve_stored` on the fleet of this directory.
 
     Args:
         writes: the command needs jobs to advance and branches to be published.
         may_linger: at a terminal, the fleet stays for the next command.
     """
-    with stored_lease(load_settings(), print_note, writes=writes, lingers=may_linger and is_attended()):
+    with reserve_stored(load_settings(), print_note, writes=writes, lingers=may_linger and is_attended()):
         yield
 
 

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, preview_here, start_job, submit_job
-from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
+from codeconvoy.orchestrator.hosting.local.reservations import has_standing_fleet
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.ui.cli.boards import board_of_run
 from codeconvoy.orchestrator.ui.cli.common import (

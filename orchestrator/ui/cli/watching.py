@@ -11,8 +11,8 @@ import typer
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, read_patiently
+from codeconvoy.orchestrator.hosting.local.reservations import has_working_fleet
 from codeconvoy.orchestrator.ui.board.timelines import Timelines
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stderr, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.actions.project.working_tree import find_root
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
 from codeconvoy.orchestrator.client.visits import FleetVisit
 from codeconvoy.orchestrator.hosting.local.job_fleet import preview_here
-from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
+from codeconvoy.orchestrator.hosting.local.reservations import has_standing_fleet
 from codeconvoy.orchestrator.ui.mcp.launches import Launch, Launches
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job, find_job_or_task
 from codeconvoy.schemas import ids

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings, load_settings
-from codeconvoy.orchestrator.hosting.local.leases import has_fleet
+from codeconvoy.orchestrator.hosting.local.reservations import has_fleet
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.workers.operating_system import container_remedy

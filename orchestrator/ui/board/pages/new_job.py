@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.goals import job_of_goals, read_project
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
+from codeconvoy.orchestrator.hosting.local.reservations import has_standing_fleet
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.visit import PageView, Visit

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.fleet.connection import find_redactor, roles_of
 from codeconvoy.orchestrator.fleet.logs import kafka_client, log_to_stderr
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.data_directory import create_data
-from codeconvoy.orchestrator.hosting.local.leases import has_fleet, lease
+from codeconvoy.orchestrator.hosting.local.reservations import has_fleet, reserve
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
 from codeconvoy.orchestrator.job_file.loading import roles_asked
@@ -77,11 +77,11 @@ def board(
     if not has_fleet(settings):
         create_data(settings.data)  # it keeps the board's address
     with terminating(), ExitStack() as stack:
-        leases, turn = ExitStack(), threading.Lock()
+        reservations, turn = ExitStack(), threading.Lock()
 
         def provide_workers(spec: JobSpec) -> None:
             with turn:
-                leases.enter_context(running_fleet(settings, roles_asked(spec), spec.parallel))
+                reservations.enter_context(running_fleet(settings, roles_asked(spec), spec.parallel))
 
         options = stack.enter_context(
             listening(
@@ -89,11 +89,11 @@ def board(
             )
         )
         components = READERS if read_only else (*FOLDS, *SERVICE_ROLES)
-        if stack.enter_context(lease(settings, components, print_note)) is not None:
+        if stack.enter_context(reserve(settings, components, print_note)) is not None:
             print_note(
                 "The fleet stops with this board. `convoy retry` continues a job that is cut off by that."
             )
-        stack.enter_context(leases)
+        stack.enter_context(reservations)
         stack.enter_context(nullcontext() if read_only else announced(options))
         asyncio.run(_serve_until_signal(options))
 

@@ -18,8 +18,8 @@ from codeconvoy.orchestrator.hosting.local.disk_use import (
     parts_of,
     remove_logs,
 )
-from codeconvoy.orchestrator.hosting.local.leases import has_fleet, has_history, stop_lingering
 from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
+from codeconvoy.orchestrator.hosting.local.reservations import has_fleet, has_history, stop_lingering
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,

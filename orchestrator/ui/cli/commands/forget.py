@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up, locked_data
 from codeconvoy.orchestrator.hosting.local.disk_use import cached_entries, clean_cache, needs_of, remove_logs
-from codeconvoy.orchestrator.hosting.local.leases import has_history, lease, stop_lingering
+from codeconvoy.orchestrator.hosting.local.reservations import has_history, reserve, stop_lingering
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -89,7 +89,7 @@ def forget(
         typer.confirm(f"Erase the state of {what} {also} for good?", abort=True, err=True)
     if topics:
         # A local fleet then consists of broker and Redis alone.
-        with lease(settings, (), print_note) if has_history(settings) else nullcontext():
+        with reserve(settings, (), print_note) if has_history(settings) else nullcontext():
             erased = with_fleet(partial(_erase_all, settings=settings), prepares=True)
         left = [*_erase_files(settings), "branches in git, backups, and files on other machines"]
     else:

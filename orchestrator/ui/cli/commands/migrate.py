@@ -19,8 +19,8 @@ from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes, remember
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import PREFIX_PATTERN, Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
-from codeconvoy.orchestrator.hosting.local.leases import stop_lingering
 from codeconvoy.orchestrator.hosting.local.local_fleet import bring_up, only_here, settings_at
+from codeconvoy.orchestrator.hosting.local.reservations import stop_lingering
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stderr, stdout
 from codeconvoy.schemas.encoding.registry import ConfluentRegistry

@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.actions.retry import Retried, RetriedAuthor, retry,
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
+from codeconvoy.orchestrator.hosting.local.reservations import has_working_fleet
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_process, is_up
 from codeconvoy.orchestrator.hosting.local.job_fleet import jobs_of_roles
-from codeconvoy.orchestrator.hosting.local.leases import (
+from codeconvoy.orchestrator.hosting.local.reservations import (
     STOP_SECONDS,
     has_fleet,
     has_history,
@@ -131,7 +131,7 @@ def down() -> None:
     """
     settings = load_settings()
     lines: Sequence[str] = ()
-    # The lease keeps the fleet from stopping by itself meanwhile: a signal would then cut its drain short.
+    # Without a reservation, the fleet might begin to stop by itself, and the signal would cut that short.
     with join(settings, print_note) as grant:
         if not is_up(settings.data):
             print_note(f"No fleet is running in {settings.data}")

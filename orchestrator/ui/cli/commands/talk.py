@@ -9,7 +9,7 @@ import typer
 from codeconvoy.orchestrator.actions.tell import tell, tell_if_job
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
+from codeconvoy.orchestrator.hosting.local.reservations import has_working_fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.cli.arguments import TaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (

@@ -11,7 +11,7 @@ import typer
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
-from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
+from codeconvoy.orchestrator.hosting.local.reservations import has_working_fleet
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, TaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,

@@ -13,7 +13,7 @@ from redis.exceptions import ConnectionError as RedisConnectionError
 from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.hosting.local import leases
+from codeconvoy.orchestrator.hosting.local import reservations
 from codeconvoy.orchestrator.hosting.local.job_fleet import resumed_jobs
 from codeconvoy.orchestrator.job_file.loading import spec_of_goals
 from codeconvoy.orchestrator.ui.cli import interrupts
@@ -38,9 +38,14 @@ def test_a_standing_fleet_is_used(settings):
         assert then is Interrupted.GOES_ON
 
 
+def test_a_command_that_only_reads_starts_no_fleet_without_a_history(settings):
+    with reservations.reserve_stored(settings, pytest.fail, writes=False, lingers=True) as grant:
+        assert grant is None and not list(settings.data.iterdir())
+
+
 def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
-    monkeypatch.setattr(leases, "START_SECONDS", 0.2)
-    with connection_file(settings.data, CONNECTION), (settings.data / leases.LOCK).open("wb") as held:
+    monkeypatch.setattr(reservations, "START_SECONDS", 0.2)
+    with connection_file(settings.data, CONNECTION), (settings.data / reservations.LOCK).open("wb") as held:
         assert lock(held)
         with pytest.raises(Unavailable, match="not ready"), running_fleet(settings, []):
             pass

@@ -1,14 +1,14 @@
-"""Leases on a fleet on demand: a local fleet that runs only while commands need it.
+"""How a command finds or starts the local fleet, and keeps it running.
 
-A lease is a connection to the fleet's Unix socket, so it ends with its command, however that ends.
+A reservation is a connection to the fleet's Unix socket, so it ends with its command, however that ends.
 
-    command → fleet    a `LeaseRequest`, as a line of JSON
-    fleet → command    a `LeaseGrant`, once the components run
+    command → fleet    a `FleetRequest`, as a line of JSON
+    fleet → command    a `FleetGrant`, once the components run
     command → fleet    end of file, when the command is done
-    fleet → command    end of file: at once, or after the last lease when the fleet has ended
+    fleet → command    end of file: at once, or after the last reservation when the fleet has ended
 
-A request may name a job. The fleet then holds a lease for that job, until the job ends. It may also ask the
-fleet to linger for some time after the lease.
+A request may name a job, which then keeps the fleet running until it ends. It may also ask the fleet to
+linger for the next command.
 """
 
 import os
@@ -50,7 +50,7 @@ _QUIET_SECONDS = 30.0
 Say = Callable[[str], None]
 
 
-class LeaseRequest(msgspec.Struct, frozen=True):
+class FleetRequest(msgspec.Struct, frozen=True):
     """The components that a command needs. The fleet may be of another release, so keep the JSON keys."""
 
     components: tuple[str, ...]
@@ -60,7 +60,7 @@ class LeaseRequest(msgspec.Struct, frozen=True):
     job_id: str = ""
     """A job that keeps the fleet running after the command has ended."""
     linger_seconds: float = 0
-    """How long the fleet shall stay after this lease, and after that job."""
+    """How long the fleet shall stay after this reservation, and after that job."""
     directory: bytes = b""
     """The working directory for components that don't run yet."""
     identity: str | None = msgspec.field(default="", name="fleet")
@@ -79,7 +79,7 @@ class LeaseRequest(msgspec.Struct, frozen=True):
         return not set(self.components) <= {*FOLDS, *SERVICE_ROLES}
 
 
-class LeaseGrant(msgspec.Struct, frozen=True):
+class FleetGrant(msgspec.Struct, frozen=True):
     """The fleet's answer to a request."""
 
     running: frozenset[str]
@@ -89,7 +89,7 @@ class LeaseGrant(msgspec.Struct, frozen=True):
     outdated: frozenset[str] = frozenset()
     """The parts of the fingerprint that differ, if the workers could not be restarted."""
     linger_seconds: float = 0
-    """How long the fleet will stay after this lease."""
+    """How long the fleet will stay after this reservation."""
     stops_in_seconds: float | None = None
     """The time that the fleet had left, if it was lingering."""
 
@@ -133,7 +133,7 @@ def has_history(settings: Settings) -> bool:
 
 
 @contextmanager
-def lease(
+def reserve(
     settings: Settings,
     components: Sequence[str],
     say: Say,
@@ -141,11 +141,11 @@ def lease(
     *,
     lingers: bool = False,
     fingerprint: Fingerprint | None = None,
-) -> Iterator[LeaseGrant | None]:
+) -> Iterator[FleetGrant | None]:
     """Keep a fleet with these components running, after starting it if necessary.
 
-    Yields None if there is a standing fleet, which needs no lease. With a `job_id`, the fleet also runs
-    until that job has ended. If it `lingers`, it stays for CONVOY_LINGER_SECONDS after that.
+    Yields None if there is a standing fleet, which needs no reservation. With a `job_id`, the fleet also
+    runs until that job has ended. If it `lingers`, it stays for CONVOY_LINGER_SECONDS after that.
     If workers are asked for, the `fingerprint` defaults to that of this process.
 
     Raises:
@@ -160,7 +160,7 @@ def lease(
         if request is None:  # made while the fleet starts
             if fingerprint is None:
                 fingerprint = {} if set(components) <= set(READERS) else take_fingerprint(settings)
-            request = LeaseRequest(
+            request = FleetRequest(
                 tuple(components),
                 _environment(settings),
                 job_id,
@@ -192,26 +192,30 @@ def lease(
 
 
 @contextmanager
-def stored_lease(settings: Settings, say: Say, *, writes: bool, lingers: bool) -> Iterator[LeaseGrant | None]:
+def reserve_stored(
+    settings: Settings, say: Say, *, writes: bool, lingers: bool
+) -> Iterator[FleetGrant | None]:
     """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
 
     If the caller `writes`, jobs advance and branches are published.
     """
     components = (*FOLDS, *SERVICE_ROLES) if writes else READERS
     with (
-        lease(settings, components, say, lingers=lingers) if has_history(settings) else nullcontext() as grant
+        reserve(settings, components, say, lingers=lingers)
+        if has_history(settings)
+        else nullcontext() as grant
     ):
         yield grant
 
 
 @contextmanager
-def join(settings: Settings, say: Say) -> Iterator[LeaseGrant | None]:
-    """Hold a lease on the fleet on demand that runs here, and start nothing. Yields None if none runs."""
+def join(settings: Settings, say: Say) -> Iterator[FleetGrant | None]:
+    """Reserve the fleet on demand that runs here, and start nothing. Yields None if none runs."""
     wait = _Wait(settings.data, say)
     while is_on_demand(settings):
         if (connection := _connect(settings.data)) is not None:
             with connection:
-                if (grant := _ask(connection, LeaseRequest((), {}, identity=None), wait)) is not None:
+                if (grant := _ask(connection, FleetRequest((), {}, identity=None), wait)) is not None:
                     yield grant
                     return
         wait.pause()  # it is starting or stopping
@@ -223,7 +227,7 @@ def compare_with_foreground(settings: Settings, say: Say) -> frozenset[str]:
     if (connection := _connect(settings.data)) is None:  # none runs, or it is of an earlier release
         return frozenset()
     with connection:
-        request = LeaseRequest((), {}, identity=None, fingerprint=take_fingerprint(settings))
+        request = FleetRequest((), {}, identity=None, fingerprint=take_fingerprint(settings))
         grant = _ask(connection, request, _Wait(settings.data, say))
     return grant.outdated if grant else frozenset()
 
@@ -245,7 +249,7 @@ def stop_lingering(settings: Settings, say: Say) -> None:
     while is_locked(settings.data / LOCK):
         if (connection := _connect(settings.data)) is not None:
             with connection:
-                if _ask(connection, LeaseRequest((), {}, identity=""), wait) is not None:
+                if _ask(connection, FleetRequest((), {}, identity=""), wait) is not None:
                     return  # it is in use
         wait.pause()
 
@@ -299,7 +303,7 @@ def _connect_or_start(
 
 
 def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket, subprocess.Popen[bytes]]":
-    """Start a fleet that can outlive this command. Its standard input is the first lease."""
+    """Start a fleet that can outlive this command. Its standard input is the first reservation."""
     from codeconvoy.orchestrator.hosting.local.jars import has_jars
     from codeconvoy.orchestrator.hosting.local.local_fleet import service_paths
     from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
@@ -327,7 +331,7 @@ def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket
         )
 
 
-def _ask(connection: socket.socket, request: LeaseRequest, wait: _Wait) -> LeaseGrant | None:
+def _ask(connection: socket.socket, request: FleetRequest, wait: _Wait) -> FleetGrant | None:
     """Send a request, and wait for its answer. None if the fleet ends instead."""
     line = b""
     with suppress(ConnectionError):
@@ -339,12 +343,12 @@ def _ask(connection: socket.socket, request: LeaseRequest, wait: _Wait) -> Lease
                 line += received
             except BlockingIOError:
                 wait.pause(connection)
-        return decoding.from_json(line, type=LeaseGrant)
+        return decoding.from_json(line, type=FleetGrant)
     return None
 
 
 def _release(connection: socket.socket, data: Path, say: Say) -> None:
-    """End a lease. After the last one, wait until the fleet has ended or lingers, so that no work goes on."""
+    """End a reservation. After the last, wait until the fleet has ended or lingers, so no work goes on."""
     connection.settimeout(STOP_SECONDS)
     try:
         connection.shutdown(socket.SHUT_WR)

@@ -127,7 +127,8 @@ class LocalFleet:
         """
         with on_signals(self.stop, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             supervising = asyncio.create_task(self.supervisor.run(self.stopping, self._hurry))
-            supervising.add_done_callback(lambda _: (self.stopping.set(), self.drained.set()))
+            supervising.add_done_callback(lambda _: self.stopping.set())  # it may have failed
+            supervising.add_done_callback(lambda _: self.drained.set())
             try:
                 settings = settings_at(self._settings, self._connection)
                 async with self._listening(), connect(settings, os.environ) as fleet:

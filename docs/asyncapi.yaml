@@ -697,9 +697,13 @@ components:
           type: string
           default: ''
         check:
-          description: A shell command, run on the final tree in the sandbox; its exit status decides the job. A
-            job file may give a mapping of names to commands, which run side by side.
-          type: string
+          description: A shell command, run on the final tree in the sandbox; its exit status decides the job. Or
+            a mapping of names to commands, which run side by side.
+          anyOf:
+          - type: string
+          - type: object
+            additionalProperties:
+              type: string
           default: ''
         test_command:
           description: The command that runs one test file; `{python}` and `{path}` are filled in.

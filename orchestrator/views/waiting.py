@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.needs import unmet_needs
+from codeconvoy.schemas.job.parallel import waits_for_money
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import task_for_worker
 from codeconvoy.schemas.job.voting import awaits_vote
@@ -41,6 +42,7 @@ class WaitCause(Enum):
 
     NEEDS = auto()
     FREE_AGENT = auto()
+    MONEY = auto()
     WORKER = auto()
     OUTAGE = auto()
     """The end of a failure that its worker has reported, and is retrying."""
@@ -112,6 +114,8 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
         return Wait(WaitCause.GATE, place, Phase.GATE)
     if state.waits_for_needs:
         return Wait(WaitCause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
+    if waits_for_money(job, state):
+        return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is kept for the goals that run")
     if awaits_vote(state):
         return Wait(WaitCause.VOTE, "the vote is split", Phase.PERSON)
     if state.status is TaskStatus.DISPATCHED:
@@ -221,6 +225,13 @@ def _describe_work(task: Task) -> str:
     return f"role {task.role}"
 
 
+def describe_loop(activity: Activity) -> str:
+    """Describe an agent that repeats itself."""
+    return f"in a loop, the same step {activity.repeats} times: {short_line(activity.step)}".removesuffix(
+        ": "
+    )
+
+
 def describe_activity(state: TaskState, activity: Activity) -> str:
     """Describe in one line what a coding agent does, or waits for."""
     # The checkout of a reviewer or a tester has the author's edits from the start.
@@ -228,6 +239,8 @@ def describe_activity(state: TaskState, activity: Activity) -> str:
     tokens = f", {activity.tokens:,} tokens" if activity.tokens else ""
     spent = f", ${activity.cost_usd:.2f}" if activity.cost_usd else tokens
     step = f": {short_line(activity.step)}" if activity.step else ""
+    if activity.repeats:
+        step = f": {describe_loop(activity)}"
     if activity.waiting:
         step = f": waiting: {short_line(activity.waiting)}"
     return f"{state.task.role} {plain(label_of(state))}: {files}{spent}{step}"

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of, short_goal, subject_of
-from codeconvoy.orchestrator.views.waiting import describe_activity, trouble_of
+from codeconvoy.orchestrator.views.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.preflight import is_preflight
@@ -56,6 +56,8 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     is_recounted = after.campaign.curve[-1:] != (before.campaign.curve[-1:] if before else ())
     if is_recounted and (campaign := view.campaign) is not None:
         yield ", ".join((count_line(campaign), *outlook(campaign)))
+    if after.slots.lacks_money and not (before and before.slots.lacks_money):
+        yield "the budget may not pay for all goals, so fewer agents work at once than --parallel allows"
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
             yield f"assumed: {short_line(reason)}"
@@ -78,9 +80,11 @@ def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
 def _milestone(goal: GoalView) -> str:
     """Return a text that changes if a goal's line is worth printing again. Empty: it is not worth a line."""
     if goal.state is GoalState.WAITING:
-        return goal.reason if goal.authors and goal.authors[0].state.waits_for_needs else ""
+        wait = goal.authors[0].wait if goal.authors else None
+        return goal.reason if wait and wait.cause in (WaitCause.NEEDS, WaitCause.MONEY) else ""
     if goal.state is GoalState.WORKING and not any(task.wait for task in goal.authors):
-        return f"{_files_edited(goal)} edited"
+        is_looping = any(task.activity and task.activity.repeats for task in goal.authors)
+        return "looping" if is_looping else f"{_files_edited(goal)} edited"
     return cause_of(goal.reason)
 
 
@@ -210,10 +214,11 @@ def _gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
 
 
 def _edits(before: JobView | None, view: JobView) -> Iterator[str]:
-    """Yield a line for each coding agent that has edited a file, or begun to wait, between two views."""
+    """Yield a line for each coding agent that has edited a file, or begun to wait or loop, between views."""
     for task_id, activity in view.observed.activities.items():
         known = before.observed.activities.get(task_id) if before else None
         has_edited = activity.files and (known is None or known.files != activity.files)
         waits = activity.waiting and (known is None or cause_of(known.waiting) != cause_of(activity.waiting))
-        if has_edited or waits:
+        loops = activity.repeats and not (known and known.repeats)
+        if has_edited or waits or loops:
             yield describe_activity(view.job.tasks[task_id], activity)

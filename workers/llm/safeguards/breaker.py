@@ -1,20 +1,31 @@
 """The circuit breaker of a model, shared by the fleet.
 
-CLOSED: calls go through. After `threshold` failures in a row it is OPEN: no call is made for
-`open_seconds`. Then it is HALF_OPEN: one call, of the whole fleet, is let through as a probe; its
-outcome closes the breaker, or opens it again. A probe whose process died is given up after the
-probe's own deadline. (M. Nygard, Release It!, 2007.)
+CLOSED: calls go through. If most recent requests have failed, the last `threshold` in a row, it is OPEN:
+no call is made for `open_seconds`. Then it is HALF_OPEN: one call, of the whole fleet, is let through as a
+probe; its outcome closes the breaker, or opens it again. An agent's probe has succeeded once its reply
+begins. A probe whose process died is given up after the probe's own deadline. (M. Nygard, Release It!, 2007.)
 """
 
 import asyncio
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import partial
 
 import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Failure,
+    ModelUnavailable,
+    Provider,
+    Receiver,
+    Reply,
+)
+from codeconvoy.workers.llm.safeguards.recent_requests import RecentRequests
 from codeconvoy.workers.llm.safeguards.shared_state import Cells
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 
@@ -42,6 +53,7 @@ class BreakerState(msgspec.Struct, frozen=True, array_like=True):
     """A probe is on its way, and counts as lost after this."""
     cause: str = ""
     """The cause of the last call's failure, even if that failure does not count against the service."""
+    recent: RecentRequests = RecentRequests()
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +101,7 @@ def admit(
     state = state or BreakerState()
     match circuit(state, now, limits):
         case Circuit.CLOSED:
-            return state, 0.0
+            return msgspec.structs.replace(state, recent=state.recent.plus(now, sent=1)), 0.0
         case Circuit.OPEN:
             assert state.opened_at is not None, "it is open"
             return state, state.opened_at + limits.open_seconds - now
@@ -114,10 +126,11 @@ def noted(
     if _is_late(state, began):
         return state, None
     if not failed:
-        return BreakerState(cause=cause), None
-    failures = state.failures + 1
-    opened = now if failures >= limits.threshold or state.opened_at is not None else None
-    return BreakerState(failures, opened, cause=cause), None
+        return BreakerState(cause=cause, recent=state.recent), None
+    failures, recent = state.failures + 1, state.recent.plus(now, failed=1)
+    if state.opened_at is not None or (failures >= limits.threshold and recent.have_mostly_failed):
+        return BreakerState(failures, now, cause=cause), None
+    return BreakerState(failures, cause=cause, recent=recent), None
 
 
 def given_back(state: BreakerState | None, began: float) -> BreakerState:
@@ -130,6 +143,31 @@ def _is_late(state: BreakerState, began: float) -> bool:
     """Return whether a call began before the breaker opened. Its outcome is then out of date: a long reply
     that completes during an outage does not show that the outage is over."""
     return state.opened_at is not None and began <= state.opened_at
+
+
+@dataclass(frozen=True, slots=True)
+class _ProbeReceiver(Receiver):
+    """Closes the breaker when a reply begins. The whole fleet would otherwise wait for its end."""
+
+    agent: Receiver
+    close_breaker: Callable[[], Awaitable[None]]
+
+    @override
+    def is_gone(self) -> bool:
+        return self.agent.is_gone()
+
+    @override
+    async def begin(self, status: int, headers: Mapping[str, str]) -> None:
+        await self.close_breaker()
+        await self.agent.begin(status, headers)
+
+    @override
+    async def send(self, content: bytes) -> None:
+        await self.agent.send(content)
+
+    @override
+    async def end(self) -> None:
+        await self.agent.end()
 
 
 class BreakingProvider(Provider):
@@ -160,6 +198,9 @@ class BreakingProvider(Provider):
         )
         if wait > 0:
             raise CircuitOpen(self._cell, wait, state)
+        if state.opened_at is not None and request.forwarded is not None:
+            receiver = _ProbeReceiver(request.forwarded.receiver, partial(self._note, began, None))
+            request = replace(request, forwarded=replace(request.forwarded, receiver=receiver))
         try:
             reply = await self._provider.call(request)
         except CallFailed as failed:

@@ -46,6 +46,10 @@ class RunningRequests(msgspec.Struct, frozen=True, array_like=True):
     """The last request."""
     cuts: int = 0
     takes_many: bool = False
+    is_guessed: bool = False
+    """The limit was learned from cut replies, which a bad network causes, too."""
+    broke_at: float = 0.0
+    """When the newest request was last cut. No other request caused that, nor the cuts that came with it."""
 
 
 def limit_of(state: RunningRequests | None, now: float, option: int) -> int:
@@ -86,15 +90,23 @@ def leave(
     state = msgspec.structs.replace(state, leases=leases)
     if failed is None:
         survived = began < state.began < now - OVERLAP_SECONDS
+        state = _without_guess(state) if survived else state
         return msgspec.structs.replace(state, cuts=0, takes_many=state.takes_many or survived), None
     cuts, learned = state.cuts, failed.at_once
-    if failed.failure in _CUT and failed.is_sent and began < state.began and not state.takes_many:
-        cuts += 1
+    if failed.failure in _CUT and failed.is_sent and not state.takes_many:
+        if began >= state.began:
+            return msgspec.structs.replace(_without_guess(state), cuts=0, broke_at=now), None
+        cuts += began >= state.broke_at
         learned = int(cuts >= CUTS)
     if not learned:
         return msgspec.structs.replace(state, cuts=cuts), None
-    until = now + LEARNED_SECONDS
-    return msgspec.structs.replace(state, cuts=0, learned=learned, learned_until=until), None
+    return msgspec.structs.replace(
+        state, cuts=0, learned=learned, learned_until=now + LEARNED_SECONDS, is_guessed=not failed.at_once
+    ), None
+
+
+def _without_guess(state: RunningRequests) -> RunningRequests:
+    return msgspec.structs.replace(state, learned=0, is_guessed=False) if state.is_guessed else state
 
 
 class NoPlace(ModelUnavailable):

@@ -2,9 +2,9 @@
 
 A generic cell rate algorithm (ITU-T I.371): the cell holds the time at which the next request is due.
 Each call takes its own place in line, so that workers are served in the order in which they asked, and
-no crowd starts when a window opens. The rate adapts (additive increase, multiplicative decrease): a 429
-halves it and moves the line behind what the server asked for; every success raises it a little, up to
-what was configured.
+no crowd starts when a window opens. The rate adapts (additive increase, multiplicative decrease): if most
+recent requests got a 429, it is halved and the line moves behind what the server asked for; every success
+raises it a little, up to what was configured. A 429 among successes delays only its own call.
 """
 
 import asyncio
@@ -24,6 +24,7 @@ from codeconvoy.workers.llm.provider import (
     Reply,
     input_tokens,
 )
+from codeconvoy.workers.llm.safeguards.recent_requests import RecentRequests
 from codeconvoy.workers.llm.safeguards.shared_state import Cells
 from codeconvoy.workers.source_code.tokens import estimate as estimate_tokens
 
@@ -60,6 +61,8 @@ class LineState(msgspec.Struct, frozen=True, array_like=True):
     halved_at: float = 0.0
     closed_until: float = 0.0
     """The server asked to be left alone until then."""
+    recent: RecentRequests = RecentRequests()
+    """Only a 429 counts as a failure."""
 
 
 def take_place(
@@ -84,8 +87,9 @@ def take_place(
     if closed > now:
         # Whoever waits for the same moment goes one after the other.
         closed += 1.0 / 20
+    recent = state.recent.plus(now, sent=1)
     return msgspec.structs.replace(
-        state, requests_due=requests_due, tokens_due=tokens_due, closed_until=closed
+        state, requests_due=requests_due, tokens_due=tokens_due, closed_until=closed, recent=recent
     ), max(0.0, wait)
 
 
@@ -102,6 +106,9 @@ def told(
     state = state or LineState()
     if not limited:
         return msgspec.structs.replace(state, share=min(1.0, state.share + INCREASE)), None
+    state = msgspec.structs.replace(state, recent=state.recent.plus(now, failed=1))
+    if not state.recent.have_mostly_failed:
+        return state, None
     share = state.share
     if now - state.halved_at > COOL_SECONDS:  # calls that were in flight together count once
         share = max(LEAST_SHARE, share * DECREASE)
@@ -121,6 +128,8 @@ def settled(state: LineState | None, rates: Rates, reserved: int, used: int) -> 
 def left_line(state: LineState | None, rates: Rates, reserved: int) -> LineState:
     """Return the state after the last call in line has given up its place."""
     state = state or LineState()
+    unsent = msgspec.structs.replace(state.recent, sent=max(0.0, state.recent.sent - 1))
+    state = msgspec.structs.replace(state, recent=unsent)
     if rates.requests_per_minute:
         back = 60.0 / (rates.requests_per_minute * state.share)
         state = msgspec.structs.replace(state, requests_due=state.requests_due - back)

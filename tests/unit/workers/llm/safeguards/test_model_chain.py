@@ -97,8 +97,8 @@ def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
                     await provider.call(request(deadline=600.0))
                 except (Unavailable, CallFailed):
                     state = await cells.look("m")
-                    assert state is not None and state.opened_at is not None
-                    opened.append(state.opened_at)
+                    if state.opened_at is not None:
+                        opened.append(state.opened_at)
                     await asyncio.sleep(pause)
                     pause = min(2 * pause, 30.0)
                 else:
@@ -110,9 +110,7 @@ def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
 
         await asyncio.gather(*(worker() for _ in range(FLEET)))
         in_outage = [at for at in server.calls if begins <= at < ends]
-        in_flight = sum(opened[0] - 1.0 < at < opened[0] for at in in_outage)
-        assert in_flight < FLEET / 2, "not all were asking when it opened"
-        assert len(in_outage) <= LIMITS.threshold + in_flight + (ends - begins) / LIMITS.open_seconds
+        assert opened[0] < begins + 10 and len(in_outage) < 1.5 * FLEET
         probes = [at for at in in_outage if at > opened[0]]
         assert all(later - one >= LIMITS.open_seconds for one, later in pairwise(probes))
         assert len(done) == FLEET and max(done) < ends + 3 * LIMITS.open_seconds
@@ -130,10 +128,11 @@ def test_replies_that_cannot_be_read_open_nothing_and_leave_their_cause(failure:
             with pytest.raises(CallFailed, match=r"^s: no finish reason, 3 times$"):
                 await provider.call(request())
         assert len(server.calls) == 3 * ATTEMPTS
-        assert await cells.look("m") == BreakerState(cause="no finish reason")
+        state = await cells.look("m")
+        assert (state.failures, state.opened_at, state.cause) == (0, None, "no finish reason")
         await asyncio.sleep(50)
         await provider.call(request())
-        assert await cells.look("m") == BreakerState()
+        assert (await cells.look("m")).cause == ""
 
     virtually(go)
 
@@ -289,6 +288,24 @@ def test_a_limit_is_learned_from_replies_that_the_next_request_cut(
     for _ in range(2):
         state, _ = leave(state, 3.0, "b", began, cut)
     assert limit_of(state, 4.0, 0) == limit
+
+
+@pytest.mark.parametrize("order", [(0, 1, 2, 3), (3, 0, 1, 2), (0, 1, 3, 2)])
+def test_connections_that_break_together_teach_no_limit(order) -> None:
+    state, _ = enter(None, 3.0, "newest", 0)
+    for began in order:
+        state, _ = leave(state, 5.0, "call", began, CallFailed(Failure.CONNECTION, "cut"))
+    assert limit_of(state, 6.0, 0) == 0
+
+
+@pytest.mark.parametrize(("at_once", "limit"), [(0, 0), (1, 1)])
+def test_a_reply_that_survives_ends_only_a_limit_that_was_learned_from_cuts(at_once, limit) -> None:
+    failed = CallFailed(Failure.RATE_LIMITED if at_once else Failure.INTERRUPTED, "no", at_once=at_once)
+    state, _ = enter(None, 3.0, "newest", 0)
+    for began in (1.0, 2.0):
+        state, _ = leave(state, 4.0, "call", began, failed)
+    assert limit_of(state, 4.0, 0) == 1
+    assert limit_of(leave(state, 9.0, "oldest", 0.0, None)[0], 9.0, 0) == limit
 
 
 def test_workers_go_one_after_the_other_at_the_rate_that_is_set() -> None:

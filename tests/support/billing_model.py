@@ -8,6 +8,7 @@ from tests.support.agent_model import editor
 PRICES = {
     # https://platform.claude.com/docs/en/about-claude/pricing
     "claude-opus-5-5": (4, 0.20, 5, 20),
+    "claude-opus-5-6": (4, 0.20, 5, 20),
     # https://developers.openai.com/api/docs/models/gpt-6.3-astra
     "gpt-6.3-astra": (8, 0.40, 10, 40),
 }

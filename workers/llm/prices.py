@@ -36,6 +36,10 @@ _VENDORS_NAME = re.compile(r"(?:^|(?<=[/.:]))(claude|gpt(?!-oss)|gemini|o(?=\d))
 """Gateways put their own prefixes before it, as in `bedrock/us.anthropic.claude-opus-5`."""
 _CLOUDS_VERSION = re.compile(r"-v\d+(:\d+)?(?=@|$)")
 _NOT_A_FAMILY = frozenset(("latest", "preview", "exp", "v"))
+_PRICED_AS = {"claude-opus-5-6": "claude-opus-5-5"}
+"""Default models of the supported agents that the table lacks, each with a listed model of the same prices.
+The source is the agent's own report of its cost."""
+_DATE_OR_WINDOW = re.compile(r"(-\d{8})?(\[1m\])?$")
 _SAMPLE = Tokens(into=10_000, cached=0, out=1_000)
 """The call by which prices are compared."""
 
@@ -149,8 +153,9 @@ def _price_by_name(model: str) -> ListPrice | None:
     if (found := _VENDORS_NAME.search(model.lower())) is None:
         return None
     name, vendor = found[0], _VENDORS[found[1]]
-    with suppress(LookupError):
-        return ListPrice(calc_price(Usage(), name, provider_id=vendor).model_price)
+    for listed in (name, _PRICED_AS.get(_DATE_OR_WINDOW.sub("", name), name)):
+        with suppress(LookupError):
+            return ListPrice(calc_price(Usage(), listed, provider_id=vendor).model_price)
     family = [one for one in _models_of(vendor) if _family(one.id) == _family(name)]
     if not family:
         return dearest_price(vendor, model)

@@ -11,7 +11,6 @@ from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.preflight import preflight_of
 from codeconvoy.schemas.job.publication import last_check
-from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import GateState
 
 
@@ -66,7 +65,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "retry_of": job.spec.retry.job if job.spec else "",
         "rules": job.rule_texts,
         "budget": job.spec.budget if job.spec else None,
-        "spent": _spent_json(job),
+        "spent": _spent_json(view),
         "tally": job.tally,
         "branch": published.branch if published else "",
         "commit": published.job_commit if published else "",
@@ -106,13 +105,14 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
     }
 
 
-def _spent_json(job: JobState) -> dict[str, float] | None:
+def _spent_json(view: JobView) -> dict[str, float] | None:
     """Return the ledger in the units of a budget. A call whose cost is unknown counts with its worst case."""
-    if not has_ledger(job):
+    job, usd = view.job, view.usd
+    if not (has_ledger(job) or usd):
         return None
     total = job.ledger.total
     return {
-        "usd": total.usd,
+        "usd": usd,
         "tokens": total.tokens,
         "seconds": total.ms / 1000,
         "calls": job.ledger.calls,

@@ -2,7 +2,7 @@
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.schemas.budget import NANO, dollars, of_budget
+from codeconvoy.schemas.budget import NANO, dollars, limits_money, of_budget
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import JobState
@@ -14,6 +14,8 @@ def budget_line(job: JobState) -> str:
         return ""
     ledger = job.ledger
     parts = [of_budget(ledger.spent, job.spec.budget)]
+    if ledger.spent.nano_usd and not limits_money(job.spec.budget):
+        parts.append(dollars(ledger.spent.usd))
     if assumed := sum(ledger.assumed.values()):
         parts.append(f"{dollars(assumed / NANO)} of it assumed")
     if ledger.open:
@@ -23,13 +25,21 @@ def budget_line(job: JobState) -> str:
     return ", ".join(parts)
 
 
+def cost_line(view: JobView) -> str:
+    """Describe what a job has cost, for its summary; empty if it has no budget and no cost."""
+    if line := budget_line(view.job):
+        return f"{line}, in {counted(view.job.ledger.calls, 'call')}"
+    return f"{dollars(usd)}, without a budget" if (usd := view.usd) else ""
+
+
 def spending(view: JobView) -> str:
     """Describe what a job has spent so far, such as `$3.76 of $20`; empty if nothing is known."""
     job = view.job
     if job.spec is None or not has_ledger(job):
         return cents(usd) if (usd := view.usd) else ""
     if not job.spec.budget.usd:
-        return of_budget(job.ledger.spent, job.spec.budget)
+        caps, usd = of_budget(job.ledger.spent, job.spec.budget), job.ledger.spent.usd
+        return f"{caps}, {cents(usd)}" if usd and not limits_money(job.spec.budget) else caps
     return f"{cents(job.ledger.spent.usd)} of {dollars(job.spec.budget.usd).removesuffix('.00')}"
 
 

@@ -102,10 +102,9 @@ class TaskView:
 
     @property
     def usd(self) -> float:
-        """The dollars that it has cost. Without a ledger, its running agent reports those of this round."""
-        return self.history.usd + (
-            self.activity.cost_usd if self.activity and not has_ledger(self.job) else 0
-        )
+        """The dollars that it has cost. Without a budget, its agent's report may be ahead of the log."""
+        reported = self.activity.cost_usd if self.activity and not has_ledger(self.job) else 0
+        return max(self.history.usd, reported)
 
     @property
     def marks(self) -> Sequence[RoundMark]:

@@ -1,8 +1,8 @@
 """Decides what a round and a job have cost.
 
-A job with a budget has a ledger of all its model calls. Any other job has only the costs that its rounds
-report when they end, which they don't if they are stopped, fail at the gate or can't be merged. So its
-ledger gets each run of a coding agent as one call.
+A job with a budget has a ledger of all its model calls. Any other job's ledger gets a call after its end, so
+it lacks those that a killed worker had in flight. In old logs it may be empty: they have only the costs that
+rounds report when they end.
 """
 
 from codeconvoy.schemas.budget import has_cap

@@ -7,10 +7,8 @@ from typing import TypeVar
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
-from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.errors import TooLarge
-from codeconvoy.schemas.events import Usage
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, FactPayload, JobFact, TaskDelayed, WorkPaused
+from codeconvoy.schemas.job_facts import FactPayload, JobFact, TaskDelayed, WorkPaused
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
@@ -116,14 +114,6 @@ class ProposalWriter:
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
         """Write to the log of a task's job that its deadlines are to wait."""
         await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
-
-    async def report_cost(self, task: Task, usage: Usage) -> None:
-        """Write to the log of a job without a budget what a run of an agent has cost, as one call."""
-        call_id = ids.derived("run", task.task_id, task.round, self.source, self.now())
-        spent = Amounts(nano_usd=round(usage.cost_usd * NANO), tokens=usage.tokens_in + usage.tokens_out)
-        begun = CallBegun(call_id=call_id, task_id=task.task_id, round=task.round, worst=spent)
-        await self._report(task, ids.derived("begun", call_id), begun)
-        await self._report(task, ids.derived("ended", call_id), CallEnded(call_id=call_id, spent=spent))
 
     async def _report(self, task: Task, fact_id: str, payload: FactPayload) -> None:
         fact = JobFact(

@@ -130,8 +130,8 @@ class AgentCalls:
             raise AgentError("the task has reached its limit of cost", retryable=True)
 
     async def book(self, spent: Amounts, assumption: str) -> None:
-        """Add to the job's budget what an agent that calls its vendor directly has reported."""
-        await self._models.budgets.book(self._origin, spent, assumption)
+        """Add to the job's cost what an agent that calls its vendor directly has reported."""
+        await self._models.book(self._origin, spent, assumption)
 
     async def answer(self, http: "web.Request") -> "web.StreamResponse":
         """Answer one HTTP request.

@@ -2,14 +2,16 @@
 
 from dataclasses import replace
 
+from codeconvoy.schemas.budget import Amounts, has_cap
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.prices import price_of
-from codeconvoy.workers.llm.provider import Provider, server_of
+from codeconvoy.workers.llm.provider import Origin, Provider, server_of
 from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.conversation import COUNTS, CountedRequest
 from codeconvoy.workers.llm.proxy.forwarding import IDLE_SECONDS, ForwardingProvider
 from codeconvoy.workers.llm.safeguards.chain import Chain
+from codeconvoy.workers.llm.safeguards.cost_log import CallCost
 from codeconvoy.workers.redact import Redactor
 
 MAX_MODELS = 32
@@ -55,6 +57,17 @@ class Models:
             # An agent tries again itself, so a budget need not hold more than one request.
             self._providers[model] = self._chain.around(self._role_for(model), self._forwarding, attempts=1)
         return self._providers[model]
+
+    async def book(self, origin: Origin, spent: Amounts, assumption: str) -> None:
+        """Count the cost of calls that did not pass the safeguards, for their job and for Prometheus."""
+        how = "assumed" if assumption else "told"
+        self._chain.metrics.spent.labels(self.role.name, self.role.model, how).inc(spent.usd)
+        if has_cap(origin.budget):
+            await self.budgets.book(origin, spent, assumption)
+        else:
+            cost = CallCost()
+            cost.count(spent, assumption)
+            await cost.write(self._chain.budget_log, origin)
 
     async def check_usage_limits(self) -> None:
         """Raise `UsageLimitReached` while a model that the role's agents use can't be called."""

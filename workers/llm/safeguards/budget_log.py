@@ -27,7 +27,7 @@ class JobBudgetLog(BudgetLog):
         now: Callable[[], int],
         source: str,
     ) -> None:
-        """Nothing is opened before it is needed: few jobs have a budget."""
+        """Nothing is opened before it is needed: few processes call a model."""
         self._bus, self._codec, self._topics = bus, codec, topics
         self._jobs, self._now, self._source = jobs, now, source
         self._producer: Producer | None = None

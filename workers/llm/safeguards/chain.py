@@ -3,7 +3,7 @@
     a copy of the call is kept
       recorded replies and single flight
         the account's usage limit
-          the job's budget: the worst case is held, and settled afterwards
+          the job's budget: the worst case is held, and settled afterwards; without one, the cost is logged
             retries within one deadline, and in each attempt:
               circuit breaker → place in line → place among the requests that the model answers at a time →
                 the request, and again without what the server refuses of it; metered, counted, its reply
@@ -54,6 +54,7 @@ from codeconvoy.workers.llm.safeguards.budget import (
 )
 from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
 from codeconvoy.workers.llm.safeguards.concurrency import ConcurrentProvider, RunningRequests
+from codeconvoy.workers.llm.safeguards.cost_log import CostLoggingProvider
 from codeconvoy.workers.llm.safeguards.prompt_storing import StoringProvider
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, Rates
 from codeconvoy.workers.llm.safeguards.recorded_replies import (
@@ -191,7 +192,8 @@ class Chain:
         breaking = BreakingProvider(limited, server, breakers, limits, self.redact)
         watched = WatchedProvider(breaking, self.tracing)
         retrying = RetryingProvider(watched, attempts)
-        paid = BudgetedProvider(retrying, role, price, self.budgets(), attempts)
+        logged = CostLoggingProvider(retrying, self.budget_log)
+        paid = BudgetedProvider(logged, role, price, self.budgets(), attempts)
         allowed = usage_limit.UsageLimitedProvider(paid, role, self.usage_limits())
         recorded = RecordedProvider(
             allowed, server, self._replies(role), self.metrics, self.tracing, self.redact

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
-from codeconvoy.orchestrator.views.cost import budget_line
+from codeconvoy.orchestrator.views.cost import cost_line
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
@@ -70,8 +70,8 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
         first, files = job.imported.skipped[0], counted(len(job.imported.skipped), "file")
         yield "skipped", f"{files}, such as {plain(first.path)}: {plain(first.reason)}"
     yield "elapsed", duration(view.elapsed_seconds(now))
-    if line := budget_line(job):
-        yield "spent", f"{line}, in {counted(job.ledger.calls, 'call')}"
+    if line := cost_line(view):
+        yield "spent", line
     for reason, nano_usd in job.ledger.assumed.items():
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
     yield from _whereabouts(view, directory)

@@ -1,7 +1,6 @@
 """Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
 
 import asyncio
-import logging
 import math
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -9,9 +8,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from codeconvoy.schemas.budget import has_cap
-from codeconvoy.schemas.errors import AgentError, ConvoyError, ServiceFailed
-from codeconvoy.schemas.events import Consistency, Usage
+from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.tasks import Task
@@ -49,9 +47,6 @@ from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 HOOKS_SHARE = 6
 """A run of the hooks may take the task's time divided by this."""
-REPORT_SECONDS = 2.0
-
-logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -172,19 +167,6 @@ class AgentRuns:
             except AgentError as error:
                 error.usage = run.usage
                 raise
-            finally:
-                await self._report_cost(run.usage)
-
-    async def _report_cost(self, usage: Usage | None) -> None:
-        """Report what a run has cost, however it ends. With a budget, its calls are on the log already."""
-        task = self.task
-        if usage is None or not usage.cost_usd or not task.job_id or has_cap(task.terms.budget):
-            return
-        try:
-            async with asyncio.timeout(REPORT_SECONDS):
-                await self.tools.writer.report_cost(task, usage)
-        except (ConvoyError, TimeoutError) as error:
-            logger.warning("the cost of task %s is not reported: %r", task.task_id, error)
 
     def _inbox(self) -> Inbox:
         jobs, task = self.tools.jobs, self.task

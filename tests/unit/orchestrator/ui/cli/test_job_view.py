@@ -264,7 +264,24 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     assert dict(summary(JobView(world.state), 0))["spent"] == f"{shown}, in 2 calls"
 
 
-def test_a_job_without_a_budget_shows_none() -> None:
+@pytest.mark.parametrize(
+    ("budget", "line", "header"),
+    [
+        (Budget(), "$0.25, without a budget", "$0.25"),
+        (Budget(tokens=50), "10 of 50 tokens, $0.25, in 1 call", "10 of 50 tokens, $0.25"),
+    ],
+)
+def test_a_job_without_a_budget_in_money_shows_its_cost(budget, line, header) -> None:
+    world, cost = JobWorld(spec(budget=budget)), Amounts(nano_usd=250_000_000, tokens=10)
+    world.imports("a.py")
+    world.say(CallBegun(call_id="one", task_id="t", round=1, worst=cost))
+    world.say(CallEnded(call_id="one", spent=cost))
+    view = JobView(world.state)
+    assert (dict(summary(view, 0))["spent"], spending(view)) == (line, header)
+    assert job_json(view, 0)["spent"]["usd"] == 0.25
+
+
+def test_a_job_without_a_budget_and_without_a_cost_shows_neither() -> None:
     world = finished()
     assert job_json(JobView(world.state), 0)["spent"] is None
     assert "spent" not in dict(summary(JobView(world.state), 0))

@@ -1,0 +1,77 @@
+"""Writes the cost of each call to the log of a job that has no budget.
+
+With a budget, a call is on the log before it is made. Without one, nothing is held and no call waits for
+Redis or the log, so it is written afterwards. Either way, the job's ledger has what Prometheus counts.
+"""
+
+import asyncio
+import logging
+import uuid
+from dataclasses import dataclass, field, replace
+
+from typing_extensions import override
+
+from codeconvoy.schemas.budget import Amounts, Assumed, has_cap
+from codeconvoy.schemas.errors import BusError, Unavailable
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded
+from codeconvoy.workers.llm.provider import Call, Meter, Origin, Provider, Reply
+from codeconvoy.workers.llm.safeguards.budget import BudgetLog
+
+WRITE_SECONDS = 10.0
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class CallCost(Meter):
+    """Adds up the cost of one call's requests, and limits nothing."""
+
+    spent: Amounts = field(default_factory=Amounts)
+    assumed: tuple[Assumed, ...] = ()
+
+    @override
+    async def begin(self) -> None:
+        pass
+
+    @override
+    def count(self, spent: Amounts, assumption: str = "") -> None:
+        self.spent += spent
+        if assumption and spent.nano_usd:
+            self.assumed += (Assumed(nano_usd=spent.nano_usd, reason=assumption),)
+
+    async def write(self, log: BudgetLog, origin: Origin) -> None:
+        """Write the call to its job's log, unless it was free. A failure is only logged."""
+        if not (self.spent.nano_usd and origin.job_id):
+            return
+        call_id = uuid.uuid4().hex
+        begun = CallBegun(call_id=call_id, task_id=origin.task_id, round=origin.round, worst=self.spent)
+        try:
+            async with asyncio.timeout(WRITE_SECONDS):
+                await log.say(origin.job_id, begun)
+                await log.say(
+                    origin.job_id, CallEnded(call_id=call_id, spent=self.spent, assumed=self.assumed)
+                )
+        except (Unavailable, BusError, TimeoutError) as error:
+            logger.warning("the cost of a call of task %s can't be written: %r", origin.task_id, error)
+
+
+class CostLoggingProvider(Provider):
+    """A provider that writes what the calls of jobs without a budget have cost, however they end."""
+
+    def __init__(self, provider: Provider, log: BudgetLog) -> None:
+        self.name = provider.name
+        self._provider, self._log = provider, log
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        if request.origin is None or has_cap(request.origin.budget):
+            return await self._provider.call(request)
+        cost = CallCost()
+        try:
+            return await self._provider.call(replace(request, meter=cost))
+        finally:
+            await cost.write(self._log, request.origin)
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()

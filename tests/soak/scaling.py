@@ -1,6 +1,7 @@
 """The soak of a cluster: workers are added, restarted in turn and removed, and Redis fails over.
 
 Claude Code works all the time, on tasks of which some end within a worker's grace period and others don't.
+Its vendor refuses a fifth of the requests and breaks a tenth of the streams.
 """
 
 import re
@@ -104,6 +105,8 @@ class Scaling:
         report.changes = sum(map(len, here.jobs.values()))
         continued = sum(here.model.interruptions.values())
         self._say(f"{here.model.steps().total()} model requests, {continued} conversations continued")
+        vendor = here.vendor
+        self._say(f"{len(vendor.refused)} refused, {len(vendor.broken)} broken, ${vendor.usd:.2f} billed")
         if continued > self._handed_over:
             faults.append(f"{continued} agents were interrupted, but only {self._handed_over} handed over")
         for log in sorted(here.fleet.directory.glob(f"{here.role}*.log")) if faults else ():
@@ -119,7 +122,7 @@ def run_scaling(seed: int, minutes: float, directory: Path, say: Callable[[str],
     say(f"scaling, seed {seed}, {minutes:g} min, in {directory}")
     with (
         own_kafka(directory) as kafka,
-        cluster(kafka.bootstrap, directory, "claude-code") as here,
+        cluster(kafka.bootstrap, directory, "claude-code", refuses=0.2, breaks=0.1, seed=seed) as here,
     ):
         Scaling(here, report, say).run(60 * minutes)
     return report

@@ -2,13 +2,13 @@
 
 The agents are Claude Code or Codex. Their model has each of them append numbered lines to a file of its own,
 one line a request. So the model's records show repeated requests, and the branch shows lost steps.
+The vendor's bill shows wrong books.
 """
 
 import re
 import shutil
 import socket
 import threading
-import time
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
@@ -21,6 +21,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.agents.coding.messages import INTERRUPTED
 from tests.support.agent_jobs import KEY
 from tests.support.agent_model import DONE, perform, prompts_in, results
+from tests.support.billing_model import BillingModel
 from tests.support.coding_agents import installed_agents
 from tests.support.fleets import CORE, Fleet, Member, unique_prefix, until
 from tests.support.git_repos import repository, tree_of
@@ -29,21 +30,22 @@ from tests.support.llm_shapes import Said
 from tests.support.redis_pair import RedisPair, redis_pair
 
 SLOTS = 2
+OUTPUT_TOKENS = 150
 REPLY_SECONDS, WAIT_SECONDS = 1.5, 180.0
 _ROLE = """
 [roles.{role}]
 model = "{model}"
 concurrency = {slots}
-options = {{ argv = ["{program}"], base_url = "{url}", price_in = 3, price_out = 15 }}
+options = {{ argv = ["{program}"], base_url = "{url}" }}
 """
-_AGENTS = {"claude-code": ("claude", "claude-sonnet-4-5", ""), "codex": ("codex", "gpt-5.4", "/v1")}
+_AGENTS = {"claude-code": ("claude", "claude-sonnet-4-5", ""), "codex": ("codex", "gpt-6.3-astra", "/v1")}
 """Program, model and path of the API, by role."""
 _GOAL = re.compile(r"Count to (?P<steps>\d+) in (?P<name>\S+)\.txt")
 
 
 @dataclass
 class StepModel:
-    """A slow model that records what it has answered."""
+    """A model that records what it has answered."""
 
     is_finishing: bool = False
     """Every agent that has written a line is done."""
@@ -61,16 +63,20 @@ class StepModel:
         name, is_done = goal["name"], (self.is_finishing and step > 0) or step >= int(goal["steps"])
         said = perform(asked, "" if is_done else f"RUN echo {step} >> {name}.txt\n" * (step + 1))
         if said.call is not None or said.text == DONE:
-            time.sleep(REPLY_SECONDS)
             with self._lock:
                 self.answered[name, step] += 1
                 self.interruptions[name] = prompts.count(INTERRUPTED)
         return said
 
     def steps(self) -> Counter[str]:
-        """Return the number of replies for each task."""
+        """Return the number of steps that each task has got a reply to."""
         with self._lock:
-            return Counter(name for name, _ in self.answered.elements())
+            return Counter(name for name, _ in self.answered)
+
+
+def _step_of(asked: Asked) -> tuple[str, int]:
+    goal = _GOAL.search(prompts_in(asked))
+    return goal["name"] if goal else "", results(asked)
 
 
 @dataclass
@@ -81,6 +87,7 @@ class Cluster:
     role: str
     redis: RedisPair
     model: StepModel
+    vendor: BillingModel
     remote: str
     homes: Path
     """Holds a directory for each process, and the remote's repository."""
@@ -118,9 +125,10 @@ class Cluster:
     def find_faults(self) -> list[str]:
         """Let all jobs end. Return what was lost, repeated or disturbed."""
         self.model.is_finishing = True
-        faults = []
+        faults, booked_usd = [], 0.0
         for job_id, steps in self.jobs.items():
             job = self.fleet.ended(job_id)
+            booked_usd += job.ledger.total.usd
             if job.status is not JobStatus.SUCCEEDED or job.published is None:
                 faults.append(f"job {job_id} has ended as {job.status}: {job.reason}")
                 continue
@@ -132,7 +140,9 @@ class Cluster:
                 lines = tree.get(f"{name}.txt", (0, b""))[1].decode().split()
                 if lines != [str(step) for step in range(count)]:
                     faults.append(f"{name} has written {lines} in {count} steps")
-        repeated = (at for at, times in self.model.answered.items() if times > 1)
+        faults += self.vendor.find_faults(booked_usd)
+        broken = Counter(map(_step_of, self.vendor.broken))
+        repeated = (at for at, times in self.model.answered.items() if times > 1 + broken[at])
         faults += [f"the request for step {step} of {name} was sent again" for name, step in repeated]
         for log in self.fleet.directory.glob("*.log"):
             faults += [
@@ -165,21 +175,25 @@ def _git_remote(directory: Path) -> Iterator[str]:
 
 
 @contextmanager
-def cluster(kafka: str, directory: Path, role: str) -> Iterator[Cluster]:
-    """Start all but the workers of the agents' role. Logs go to `directory`."""
+def cluster(kafka: str, directory: Path, role: str, **vendor_faults: float) -> Iterator[Cluster]:
+    """Start all but the workers of the agents' role. Logs go to `directory`.
+
+    `vendor_faults` are fields of `BillingModel`.
+    """
     with ExitStack() as stack:
         # The paths of Unix sockets in there must be short.
         homes = Path(stack.enter_context(TemporaryDirectory(prefix="convoy-", ignore_cleanup_errors=True)))
         redis, remote = stack.enter_context(redis_pair(directory)), stack.enter_context(_git_remote(homes))
         model = StepModel()
-        server = stack.enter_context(ModelServer(model=model, key=KEY))
+        vendor = BillingModel(model, OUTPUT_TOKENS, OUTPUT_TOKENS / REPLY_SECONDS, **vendor_faults)
+        server = stack.enter_context(ModelServer(model=vendor, key=KEY))
         program, name, path = _AGENTS[role]
         roles = _ROLE.format(
             role=role, model=name, slots=SLOTS, program=installed_agents() / program, url=server.url + path
         )
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
         fleet = Fleet(kafka, redis.url, unique_prefix(), directory / "fleet", roles=roles, environment=keys)
-        started = Cluster(stack.enter_context(fleet), role, redis, model, remote, homes)
+        started = Cluster(stack.enter_context(fleet), role, redis, model, vendor, remote, homes)
         for member in [started.launch(name) for name in CORE]:
             member.wait_ready()
         yield started

@@ -7,8 +7,10 @@ of what was asked) answers.
 
 import json
 import re
+import select
 import socket
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -27,6 +29,7 @@ _FILE = re.compile(
     re.DOTALL | re.MULTILINE,
 )
 HALF = "Half of what would be a longer reply"
+PACED_PARTS = 20
 
 
 @dataclass(frozen=True)
@@ -94,7 +97,19 @@ def document(body: object, http: int = 200) -> Raw:
     return Raw(content.encode(), http, "application/json")
 
 
-Step = str | Said | Fault | Raw
+@dataclass(frozen=True)
+class Paced:
+    """A reply that takes its time, and ends early if its connection does."""
+
+    said: Said
+    seconds: float
+    progress: Callable[[float], None]
+    """Gets the share of the reply that the model has produced, before each part is sent."""
+    breaks_at: float | None = None
+    """The share of its bytes after which the connection is cut; at 0, before the headers."""
+
+
+Step = str | Said | Fault | Raw | Paced
 Model = Callable[[Asked], Step]
 
 
@@ -198,7 +213,7 @@ class ModelServer:
         with self._lock:
             return [asked for asked in self.asked if asked.path == path]
 
-    def next_step(self, asked: Asked, key: str) -> Said | Fault | Raw:
+    def next_step(self, asked: Asked, key: str) -> Said | Fault | Raw | Paced:
         """What this request gets."""
         with self._lock:
             self.asked.append(asked)
@@ -294,6 +309,9 @@ class Handler(BaseHTTPRequestHandler):
                 self._fail(step)
             elif isinstance(step, Raw):
                 self._raw(step.content, step.http, {"content-type": step.kind})
+            elif isinstance(step, Paced):
+                with suppress(ConnectionError):
+                    self._pace(step)
             else:
                 self._reply(step)
         finally:
@@ -306,6 +324,28 @@ class Handler(BaseHTTPRequestHandler):
             self._end_stream()
         else:
             self._json(200, whole(self.api, said), {"x-request-id": "req-7", "request-id": "req-7"})
+
+    def _pace(self, paced: Paced) -> None:
+        stream = b"".join(encoded(self.api, event) for event in events(self.api, paced.said))
+        last = 1.0 if paced.breaks_at is None else paced.breaks_at
+        sent, share = 0, 0.0
+        self.close_connection = True
+        while share < last:
+            step, began = min(1 / PACED_PARTS, last - share), time.monotonic()
+            if select.select([self.connection], [], [], step * paced.seconds)[0]:  # the client has hung up
+                paced.progress(share + min(step, (time.monotonic() - began) / (paced.seconds or 1)))
+                return
+            if self.streams and not share:
+                self._begin_stream()
+            share = min(last, share + 1 / PACED_PARTS)
+            paced.progress(share)
+            if self.streams and (part := stream[sent : round(share * len(stream))]):
+                self._send(part)
+                sent += len(part)
+        if paced.breaks_at is None and self.streams:
+            self._end_stream()
+        elif paced.breaks_at is None:
+            self._reply(paced.said)
 
     def _fail(self, fault: Fault) -> None:
         match fault.kind:

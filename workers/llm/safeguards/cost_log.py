@@ -7,6 +7,7 @@ Redis or the log, so it is written afterwards. Either way, the job's ledger has 
 import asyncio
 import logging
 import uuid
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from typing_extensions import override
@@ -30,7 +31,7 @@ class CallCost(Meter):
     assumed: tuple[Assumed, ...] = ()
 
     @override
-    async def begin(self) -> None:
+    async def begin(self, estimate: Callable[[float], Amounts]) -> None:
         pass
 
     @override

@@ -69,7 +69,6 @@ def test_the_books_follow_the_bill_while_streams_break_and_requests_are_refused(
     ended = place.fleet.run_job(place.job(*goals(agent, 2, 10), budget={"usd": 20}))
     assert ended["status"] == "succeeded", ended["reason"]
     assert len(vendor.broken) >= 2 and len(vendor.refused) >= 4
-    print("RATIO", agent, settled(place, ended["job_id"]), vendor.usd, len(vendor.costs), len(vendor.broken))
     assert vendor.find_faults(settled(place, ended["job_id"])) == []
 
 
@@ -84,7 +83,6 @@ def test_the_books_follow_the_bill_after_a_cancel_in_the_middle_of_a_reply(place
     job_id = place.fleet.submit(place.job(*goals(agent, 1, 5), budget={"usd": 20}))
     until(lambda: len(vendor.costs) == 3, "the long reply has begun")
     place.fleet.convoy("cancel", job_id).good()
-    print("RATIO", agent, settled(place, job_id), vendor.usd)
     assert vendor.find_faults(settled(place, job_id)) == []
 
 
@@ -95,7 +93,6 @@ def test_a_budget_for_half_of_the_goals_finishes_some_and_is_not_exceeded(place)
     tasks = goals("claude-code", 9, 6)[1:]
     ended = place.fleet.run_job(place.job(*tasks, budget={"usd": budget}, parallel=8))
     assert ended["status"] == "budget_exhausted" and vendor.usd <= budget
-    print("RATIO", one_goal, vendor.usd, budget, ended["tasks"])
     assert ended["branch"] and sum(path.endswith(".done") for path in place.files(ended["branch"])) - 1 >= 3
 
 

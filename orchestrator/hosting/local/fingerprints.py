@@ -60,14 +60,22 @@ def take_fingerprint(settings: Settings) -> Fingerprint:
     }
     parts |= {name: value for name, value in os.environ.items() if not _IGNORED_VARIABLE.fullmatch(name)}
     for name in {account.name for account in accounts if account != Account(account.name)}:
-        parts[f"key or server for {name}"] = [
-            astuple(account) for account in accounts if account.name == name
-        ]
+        parts[_account_part(name)] = [astuple(account) for account in accounts if account.name == name]
     # A worker keeps what it has got from a helper, a cloud's login or a file, and that may have changed.
     if any(account.source or account.tls.certificate for account in accounts):
         parts[TOKENS] = secrets.token_hex()
     # JSON can't hold the name of a variable that is not UTF-8.
     return {name.encode(errors="replace").decode(): _hash(value) for name, value in parts.items()}
+
+
+def account_parts(settings: Settings, names: Iterable[str]) -> set[str]:
+    """Return the parts of the fingerprint that decide where the calls of these roles go, and who pays."""
+    roles = roles_of(settings)
+    return {_account_part(account.name) for name in names for account in _accounts(roles[name], settings)}
+
+
+def _account_part(name: str) -> str:
+    return f"key or server for {name}"
 
 
 def differences(first: Fingerprint, second: Fingerprint) -> frozenset[str]:

@@ -29,6 +29,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     SIZE,
     TOKENS,
     TOOLS,
+    account_parts,
     take_fingerprint,
 )
 from codeconvoy.orchestrator.hosting.local.outages import read_patiently
@@ -45,7 +46,7 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.budget import limits_money
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT
@@ -97,7 +98,7 @@ def fleet_for_job(
 
     Raises:
         BadInput: a role can't run on this machine.
-        Unavailable: the fleet does not start.
+        Unavailable: the fleet does not start, or its busy workers would charge another account.
     """
     if has_standing_fleet(settings):
         if not (settings.kafka and settings.redis):  # otherwise they may name another fleet
@@ -118,6 +119,9 @@ def fleet_for_job(
         if (grant := stack.enter_context(hold((*FOLDS, *SERVICE_ROLES, *roles)))) is None:
             yield FleetKind.STANDING
             return
+        if lingers and (accounts := grant.outdated & account_parts(settings, set(roles) - set(starting))):
+            reason = f"another job or a board uses its workers, which have another {min(accounts)}"
+            raise Unavailable("fleet", reason, "Wait for its end, or stop it: convoy down")
         if may_have_jobs and starting:
             _report_resumed(settings, starting, say)
         warn_of_outdated(grant.outdated, say, "another job or a board uses the workers", "let that one end")

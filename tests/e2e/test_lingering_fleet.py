@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.reservations import socket_address
 from tests.support.fleets import until
 from tests.support.git_repos import git, repository
+from tests.support.ports import CLOSED
 from tests.support.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
 
@@ -163,6 +164,30 @@ def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
     roles.write_text(roles.read_text() + roles.read_text().replace("roles.script", "roles.added"))
     added = user.type("run", "--agent", "added", "RUN echo 3 > third.txt", COLOUR="red")
     assert added.wait(300) == 0, user.shown
+    assert not has_ended(agent)
+    user.script(*CONVOY, "down")
+
+
+def test_busy_workers_refuse_a_job_only_if_its_own_role_differs(user):
+    roles = user.repository.with_name("roles.toml")
+    paid = roles.read_text().replace("roles.script", "roles.paid")
+    paid += f'options.key = "shop"\noptions.base_url = "http://{CLOSED}/v1"\n'
+    roles.write_text(roles.read_text() + paid)
+    user.type("run", "--agent", "paid", "RUN sleep 54321", SHOP_API_KEY="first-key")
+    [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
+
+    def run_paid(key):
+        status = user.type("run", "--agent", "paid", "RUN echo 2 > two.txt", SHOP_API_KEY=key).wait(300)
+        return status, " ".join(user.shown.decode().split())
+
+    status, shown = run_paid("second-key")
+    assert status == 3 and "another key or server of role paid" in shown and "-key" not in shown
+    user.run_goal("echo 1 > one.txt")  # this shell has no key, and its role needs none
+    status, shown = run_paid("first-key")
+    assert status == 0, shown
+    roles.write_text(roles.read_text().replace("/v1", "/v2"))
+    status, shown = run_paid("first-key")
+    assert status == 3 and "another definition of role paid" in shown
     assert not has_ended(agent)
     user.script(*CONVOY, "down")
 

@@ -10,7 +10,7 @@ import secrets
 import site
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import asdict, astuple
+from dataclasses import asdict, astuple, replace
 from hashlib import sha256
 from pathlib import Path
 
@@ -24,6 +24,7 @@ from codeconvoy.workers.roles.registry import load_roles
 
 VERSION, ROLES, TOOLS = "version of codeconvoy", "role definitions", "toolchains and shared files"
 SIZE, TOKENS, DIRECTORY = "concurrency", "expiring tokens", "working directory"
+_DEFINITION, _ACCOUNT = _ROLE_PREFIXES = "definition of role ", "key or server of role "
 _IGNORED_VARIABLE = re.compile(
     r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|WINDOW(ID)?|STY|GPG_TTY|SSH_(TTY|CLIENT|CONNECTION)|XDG_SESSION_ID"
     r"|(TERM|TMUX|ITERM|KITTY|KONSOLE|WEZTERM|ALACRITTY|GNOME_TERMINAL|VSCODE|WT|ZELLIJ)(_\w+)?"
@@ -50,32 +51,35 @@ def take_fingerprint(settings: Settings) -> Fingerprint:
     from codeconvoy.workers.roles.sandboxes import toolchains_of  # commands that only read don't load this
 
     roles, tools = roles_of(settings), toolchains_of(settings.sandbox)
-    accounts = [account for role in roles.values() for account in _accounts(role, settings)]
+    definitions = load_roles(settings.roles)
     parts: dict[str, object] = {
         VERSION: _version(),
-        ROLES: load_roles(settings.roles),
+        ROLES: definitions,
         TOOLS: (tools.fingerprint(), asdict(tools)),
         SIZE: [role.concurrency for role in roles.values()],
         DIRECTORY: Path.cwd(),
     }
     parts |= {name: value for name, value in os.environ.items() if not _IGNORED_VARIABLE.fullmatch(name)}
-    for name in {account.name for account in accounts if account != Account(account.name)}:
-        parts[_account_part(name)] = [astuple(account) for account in accounts if account.name == name]
-    # A worker keeps what it has got from a helper, a cloud's login or a file, and that may have changed.
-    if any(account.source or account.tls.certificate for account in accounts):
-        parts[TOKENS] = secrets.token_hex()
+    for name, role in roles.items():
+        parts[_DEFINITION + name] = replace(definitions[name], concurrency=1)
+        accounts = list(_accounts(role, settings))
+        if any(account != Account(account.name) for account in accounts):
+            parts[_ACCOUNT + name] = list(map(astuple, accounts))
+        # A worker keeps what it has got from a helper, a cloud's login or a file, and that may have changed.
+        if any(account.source or account.tls.certificate for account in accounts):
+            parts[TOKENS] = secrets.token_hex()
     # JSON can't hold the name of a variable that is not UTF-8.
     return {name.encode(errors="replace").decode(): _hash(value) for name, value in parts.items()}
 
 
-def account_parts(settings: Settings, names: Iterable[str]) -> set[str]:
-    """Return the parts of the fingerprint that decide where the calls of these roles go, and who pays."""
-    roles = roles_of(settings)
-    return {_account_part(account.name) for name in names for account in _accounts(roles[name], settings)}
+def role_parts(roles: Iterable[str]) -> set[str]:
+    """Return the parts of the fingerprint that decide which model these roles call, and who pays."""
+    return {prefix + role for role in roles for prefix in _ROLE_PREFIXES}
 
 
-def _account_part(name: str) -> str:
-    return f"key or server for {name}"
+def without_other_roles(parts: Iterable[str], roles: Iterable[str]) -> frozenset[str]:
+    own = role_parts(roles)
+    return frozenset(part for part in parts if part in own or not part.startswith(_ROLE_PREFIXES))
 
 
 def differences(first: Fingerprint, second: Fingerprint) -> frozenset[str]:
@@ -83,9 +87,17 @@ def differences(first: Fingerprint, second: Fingerprint) -> frozenset[str]:
     return frozenset(name for name, _ in first.items() ^ second.items())
 
 
-def merge_fingerprints(first: Fingerprint, second: Fingerprint) -> Fingerprint:
-    """Return the fingerprint of a fleet with workers of both. Where they differ, it matches no shell."""
-    return {**first, **dict.fromkeys(differences(first, second), "")}
+def merge_fingerprints(fleet: Fingerprint, shell: Fingerprint, started: Iterable[str]) -> Fingerprint:
+    """Return the fingerprint of a fleet after another shell has `started` the workers of some roles.
+
+    A role has one worker, so its parts stay exact. Any other part that differs matches no shell afterwards.
+    """
+    replaced = role_parts(started)
+    return {
+        **{part: value for part, value in fleet.items() if part not in replaced},
+        **{part: value for part, value in shell.items() if part in replaced},
+        **dict.fromkeys(without_other_roles(differences(fleet, shell), ()), ""),
+    }
 
 
 def _accounts(role: Role, settings: Settings) -> Iterator[Account]:

@@ -29,8 +29,10 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     SIZE,
     TOKENS,
     TOOLS,
-    account_parts,
+    VERSION,
+    role_parts,
     take_fingerprint,
+    without_other_roles,
 )
 from codeconvoy.orchestrator.hosting.local.outages import read_patiently
 from codeconvoy.orchestrator.hosting.local.reservations import (
@@ -98,12 +100,13 @@ def fleet_for_job(
 
     Raises:
         BadInput: a role can't run on this machine.
-        Unavailable: the fleet does not start, or its busy workers would charge another account.
+        Unavailable: the fleet does not start, or its busy workers have another version, model or account.
     """
     if has_standing_fleet(settings):
         if not (settings.kafka and settings.redis):  # otherwise they may name another fleet
             # `report_outdated_shares` names each shared file and variable.
             outdated = compare_with_foreground(settings, say) - {TOOLS, *settings.sandbox.variables}
+            outdated = without_other_roles(outdated, roles)
             warn_of_outdated(outdated, say, "`convoy up` has started the workers", "restart `convoy up`")
         _report_capacity(settings, roles, parallel, say)
         yield FleetKind.STANDING
@@ -119,8 +122,8 @@ def fleet_for_job(
         if (grant := stack.enter_context(hold((*FOLDS, *SERVICE_ROLES, *roles)))) is None:
             yield FleetKind.STANDING
             return
-        if lingers and (accounts := grant.outdated & account_parts(settings, set(roles) - set(starting))):
-            reason = f"another job or a board uses its workers, which have another {min(accounts)}"
+        if lingers and (changed := grant.outdated & {VERSION, *role_parts(roles)}):
+            reason = f"another job or a board uses its workers, which have another {min(changed)}"
             raise Unavailable("fleet", reason, "Wait for its end, or stop it: convoy down")
         if may_have_jobs and starting:
             _report_resumed(settings, starting, say)

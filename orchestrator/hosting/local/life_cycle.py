@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     Fingerprint,
     differences,
     merge_fingerprints,
+    without_other_roles,
 )
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
     bring_up,
@@ -244,13 +245,14 @@ class LocalFleet:
             await self._stop_processes(self._workers)
             self._fingerprint = request.fingerprint
         outdated = differences(self._fingerprint, request.fingerprint) if request.fingerprint else frozenset()
+        outdated = without_other_roles(outdated, self._children.keys() & request.components)
         if ROLES in outdated and request.has_roles and (core := self._children.get("orchestrator")):
             # It would refuse a job with a role that it does not know. Its restart interrupts no agent.
             await self._stop_processes({core})
         needed = dict.fromkeys(name for each in (request, *others) for name in each.components)
         missing = [name for name in needed if name not in self._children]
         if not set(missing) <= set(READERS):
-            self._fingerprint = merge_fingerprints(self._fingerprint, request.fingerprint)
+            self._fingerprint = merge_fingerprints(self._fingerprint, request.fingerprint, missing)
         self._start("core", 1, [name for name in missing if name in FOLDS], request)
         self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
         return outdated

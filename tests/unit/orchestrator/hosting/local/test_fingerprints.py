@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     fleet_identity,
     merge_fingerprints,
     take_fingerprint,
+    without_other_roles,
 )
 from codeconvoy.orchestrator.hosting.local.job_fleet import report_outdated_shares, warn_of_outdated
 from codeconvoy.orchestrator.ui.cli.common import is_attended
@@ -40,11 +41,15 @@ def home(tmp_path, monkeypatch):
     return tmp_path
 
 
-KEY = "key or server for anthropic"
+KEY, DEFINITION = "key or server of role writer", "definition of role writer"
 
 
 def take():
     return take_fingerprint(load_settings())
+
+
+def changes(first, second):
+    return without_other_roles(differences(first, second), ["writer"])
 
 
 def warning(outdated):
@@ -68,14 +73,15 @@ def warning(outdated):
 def test_a_changed_variable(monkeypatch, name, value, parts):
     before = take()
     monkeypatch.setenv(name, value)
-    assert differences(before, take()) == parts
+    assert changes(before, take()) == parts
 
 
 @pytest.mark.parametrize(
     ("name", "text", "parts"),
     [
-        ("roles.toml", ROLES.replace('"m"', '"n"'), {fingerprints.ROLES}),
-        ("prompt.md", "Be thorough.", {fingerprints.ROLES}),
+        ("roles.toml", ROLES.replace('"m"', '"n"'), {fingerprints.ROLES, DEFINITION}),
+        ("roles.toml", ROLES + ROLES.replace("writer", "added"), {fingerprints.ROLES, SIZE}),
+        ("prompt.md", "Be thorough.", {fingerprints.ROLES, DEFINITION}),
         (".npmrc", "registry=https://npm.example.invalid/", {TOOLS}),
         ("notes.txt", "unrelated", set()),
     ],
@@ -83,7 +89,7 @@ def test_a_changed_variable(monkeypatch, name, value, parts):
 def test_a_changed_file(home, name, text, parts):
     before = take()
     (home / name).write_text(text)
-    assert differences(before, take()) == parts
+    assert changes(before, take()) == parts
 
 
 @pytest.fixture
@@ -137,7 +143,7 @@ def test_a_changed_key_in_an_agents_settings(home, monkeypatch):
     (home / "settings.json").write_text('{"env": {"ANTHROPIC_API_KEY": "1"}}')
     before = take()
     (home / "settings.json").write_text('{"env": {"ANTHROPIC_API_KEY": "2"}}')
-    assert differences(before, take()) == {"key or server for ~/.claude/settings.json"}
+    assert changes(before, take()) == {KEY}
 
 
 def test_a_key_that_a_helper_prints_always_gets_a_new_worker(home, monkeypatch):
@@ -151,9 +157,19 @@ def test_a_key_that_a_helper_prints_always_gets_a_new_worker(home, monkeypatch):
 def test_a_fleet_with_workers_of_two_shells_matches_neither(monkeypatch):
     first = take()
     monkeypatch.setenv("STAGE", "second")
-    merged = merge_fingerprints(first, take())
+    merged = merge_fingerprints(first, take(), ())
     assert differences(merged, first) == differences(merged, take()) == {"STAGE"}
-    assert merge_fingerprints(first, first) == first
+    assert merge_fingerprints(first, first, ()) == first
+
+
+@pytest.mark.parametrize("key", ["2", ""])
+def test_a_role_keeps_the_key_of_the_shell_that_started_its_worker(monkeypatch, key):
+    first = take()
+    monkeypatch.setenv("ANTHROPIC_API_KEY", key)
+    second = take()
+    for started, owner, other in (("other", first, second), ("writer", second, first)):
+        merged = merge_fingerprints(first, second, [started])
+        assert KEY not in changes(merged, owner) and KEY in changes(merged, other)
 
 
 def test_changed_code_is_another_version(home, monkeypatch):

@@ -3,6 +3,7 @@
 import asyncio
 import signal
 import sys
+from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -14,7 +15,8 @@ from codeconvoy.orchestrator.client import steering
 from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.hosting.local import reservations
+from codeconvoy.orchestrator.hosting.local import job_fleet, reservations
+from codeconvoy.orchestrator.hosting.local.fingerprints import VERSION
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, fleet_for_job, resumed_jobs
 from codeconvoy.orchestrator.job_file.loading import spec_of_goals
 from codeconvoy.orchestrator.ui.cli.interrupts import attend, interruptible
@@ -36,6 +38,13 @@ def settings(tmp_path):
 def test_a_standing_fleet_is_used(settings):
     with connection_file(settings.data, CONNECTION), fleet_for_job(settings, ["codex"], 0, print) as kind:
         assert kind is FleetKind.STANDING
+
+
+def test_busy_workers_of_another_version_refuse_a_job_from_a_terminal(settings, monkeypatch):
+    grant = reservations.FleetGrant(frozenset(), outdated=frozenset({"PATH", VERSION}))
+    monkeypatch.setattr(job_fleet, "reserve", lambda *_, **__: nullcontext(grant))
+    with pytest.raises(Unavailable, match=VERSION), fleet_for_job(settings, [], 0, print, lingers=True):
+        pass
 
 
 def test_a_command_that_only_reads_starts_no_fleet_without_a_history(settings):

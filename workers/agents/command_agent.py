@@ -158,8 +158,8 @@ class CommandAgent(Agent):
         raise AgentError(f"{self._argv[0]}: its output has none of {fields}")
 
     def _content(self, edit: ProgramEdit, base: bytes | None) -> bytes | None:
-        given = (edit.content is not None) + (edit.content_base64 is not None) + edit.delete
-        if given != 1:
+        content_fields = (edit.content is not None) + (edit.content_base64 is not None) + edit.delete
+        if content_fields != 1:
             raise AgentError(
                 f"{self._argv[0]}: the edit of {edit.path!r} needs one of content, content_base64, delete"
             )
@@ -188,15 +188,21 @@ def _comments(output: ProgramAnswer) -> tuple[str, ...]:
 
 def _filling(output: ProgramAnswer) -> Filling:
     """Return the regions that a program has resolved."""
-    given = output.regions or ()
-    twice = sorted({one.number for one in given if [other.number for other in given].count(one.number) > 1})
-    rows = {one.number: (one.content or "").replace("\r\n", "\n") for one in given if not one.conflict}
+    answers = output.regions or ()
+    twice = sorted(
+        {region.number for region in answers if [other.number for other in answers].count(region.number) > 1}
+    )
+    rows = {
+        region.number: (region.content or "").replace("\r\n", "\n")
+        for region in answers
+        if not region.conflict
+    }
     return Filling(
         lines={
             number: tuple(text.removesuffix("\n").split("\n")) if text else ()
             for number, text in rows.items()
         },
-        conflicts={one.number: one.conflict for one in given if one.conflict},
+        conflicts={region.number: region.conflict for region in answers if region.conflict},
         summary=output.summary,
         flaws=tuple(f"Region {number} is answered twice." for number in twice),
     )
@@ -272,15 +278,15 @@ def _former(former: EarlierWork) -> dict[str, object]:
 
 def _file(file: SeenFile) -> dict[str, object]:
     is_executable = file.entry is not None and file.entry.mode is Mode.EXECUTABLE
-    about: dict[str, object] = {"path": file.path, "executable": is_executable}
+    description: dict[str, object] = {"path": file.path, "executable": is_executable}
     if file.content is None:
-        return about | {"content": None}
+        return description | {"content": None}
     charset = charset_of(file.content)
-    about["content"] = charset.decode(file.content)
+    description["content"] = charset.decode(file.content)
     if charset != UTF_8:
-        about["encoding"] = charset.name
-        about["content_base64"] = base64.b64encode(file.content).decode()
-    return about
+        description["encoding"] = charset.name
+        description["content_base64"] = base64.b64encode(file.content).decode()
+    return description
 
 
 class _Program(asyncio.SubprocessProtocol):

@@ -66,12 +66,12 @@ def within_task(context: Context, answer: Answer) -> tuple[str, ...]:
     if not isinstance(answer, Edits):
         return ()
     allowed, paths = writable(context), [file.path for file in answer.files]
-    found = [f"{path[:200]!r} is not a file of this task." for path in paths if path not in allowed]
+    flaws = [f"{path[:200]!r} is not a file of this task." for path in paths if path not in allowed]
     if len(set(paths)) < len(paths):
-        found.append("A file is answered twice.")
+        flaws.append("A file is answered twice.")
     if context.kind is RoleKind.TEST and any(file.content is None for file in answer.files):
-        found.append("The test file must not be deleted.")
-    return tuple(found)
+        flaws.append("The test file must not be deleted.")
+    return tuple(flaws)
 
 
 def not_emptied(context: Context, answer: Answer) -> tuple[str, ...]:
@@ -118,14 +118,14 @@ def keeps_definitions(context: Context, answer: Answer) -> tuple[str, ...]:
     """Require that an edit drops no definition that the task does not mention. It may move one."""
     if not isinstance(answer, Edits) or context.kind is not RoleKind.EDIT:
         return ()
-    asked, found = [context.task.goal, *context.task.feedback], list[str]()
+    asked, flaws = [context.task.goal, *context.task.feedback], list[str]()
     # Of a file that would be blank `not_emptied` speaks.
     after = {f.path: f.content for f in answer.files if f.content is None or not _blank(f.content)}
     for path, names in dropped(writable(context), after).items():
         if lost := [name for name in names if not mentioned(name, path, asked)]:
             some = ", ".join(lost[:MAX_NAMES]) + (", …" if len(lost) > MAX_NAMES else "")
-            found.append(f"{path!r} would no longer define {some}. The task does not ask for that: keep it.")
-    return tuple(found)
+            flaws.append(f"{path!r} would no longer define {some}. The task does not ask for that: keep it.")
+    return tuple(flaws)
 
 
 def has_unittests(context: Context, answer: Answer) -> tuple[str, ...]:
@@ -154,19 +154,19 @@ def plan_in_scope(context: Context, answer: Answer) -> tuple[str, ...]:
     tasks = answer.tasks
     if not 1 <= len(tasks) <= MAX_TASKS_PER_JOB:
         return (f"A plan has 1 to {MAX_TASKS_PER_JOB} tasks, this one has {len(tasks)}.",)
-    found = [
+    flaws = [
         f"{task.role!r} is no role of this job (they are {', '.join(scope.roles)})."
         for task in tasks
         if task.role not in scope.roles
     ]
     paths = [path for task in tasks for path in (task.path, *task.also, *task.reads)]
-    found += [f"{path[:200]!r} is not a path inside the repository." for path in paths if not is_normal(path)]
+    flaws += [f"{path[:200]!r} is not a path inside the repository." for path in paths if not is_normal(path)]
     directories = {str(parent) for path in scope.files for parent in PurePosixPath(path).parents}
-    found += [f"{path!r} is a directory: name files of it." for path in paths if path in directories]
+    flaws += [f"{path!r} is a directory: name files of it." for path in paths if path in directories]
     if len({(task.role, task.path) for task in tasks}) < len(tasks):
-        found.append("A role has two tasks for one path: make them one.")
-    found += map(str, islice(order_problems(tasks), 20))
-    return tuple(found[:20])
+        flaws.append("A role has two tasks for one path: make them one.")
+    flaws += map(str, islice(order_problems(tasks), 20))
+    return tuple(flaws[:20])
 
 
 def sound_merge(context: Context, answer: Answer) -> tuple[str, ...]:
@@ -198,7 +198,7 @@ def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
     if former is None or not isinstance(answer, Edits) or DROPPED in answer.summary:
         return ()
     after = {file.path: file.content for file in answer.files}
-    found = []
+    flaws = []
     for path, now in writable(context).items():
         if path not in former.shown:
             continue
@@ -210,10 +210,10 @@ def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
         if former.has_landed:
             before, own = own, None
         elif lost := find_loss(path, before, own, now, new, is_own=True):
-            found.append(f"{path!r} would lack what your earlier answer had: {lost!r}. {_SAY_SO}")
+            flaws.append(f"{path!r} would lack what your earlier answer had: {lost!r}. {_SAY_SO}")
         if lost := find_loss(path, before, now, own, new):
-            found.append(f"{path!r} would lose what others have done meanwhile: {lost!r}. {_SAY_SO}")
-    return tuple(found)
+            flaws.append(f"{path!r} would lose what others have done meanwhile: {lost!r}. {_SAY_SO}")
+    return tuple(flaws)
 
 
 STANDARD: tuple[Validator, ...] = (

@@ -113,5 +113,8 @@ def _prefixes() -> list[str]:
         linters = decoding.from_json(listed, type=tuple[_Linter, ...])
     except msgspec.MsgspecError:
         return []
-    found = ((one.prefix,) if one.prefix else (part.prefix for part in one.categories) for one in linters)
-    return sorted(prefix for prefixes in found for prefix in prefixes)
+    groups = (
+        (linter.prefix,) if linter.prefix else (part.prefix for part in linter.categories)
+        for linter in linters
+    )
+    return sorted(prefix for prefixes in groups for prefix in prefixes)

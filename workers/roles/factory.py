@@ -72,13 +72,13 @@ def make_agent(
         BadInput: the role can't be done as it is declared; names the field and the remedy.
     """
     choices: list[Choice] = []
-    for place, one in role.by_provider():
-        name = server_of(one)
+    for place, entry in role.by_provider():
+        name = server_of(entry)
         if name in (choice.name for choice in choices):
             raise BadInput(place, f"{name} is asked before this already", "Name each provider and model once")
         with _naming_field(role, place):
-            agent = _agent(one, credentials, wrap, count, measure)
-        choices.append(Choice(name, one.provider, one.model, agent))
+            agent = _agent(entry, credentials, wrap, count, measure)
+        choices.append(Choice(name, entry.provider, entry.model, agent))
     return FailoverAgent(choices, switched) if len(choices) > 1 else choices[0].agent
 
 
@@ -135,11 +135,13 @@ def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
         return ServerAccess(url_of(program_of(role).model))
     try:
         return access_of(model, credentials)
-    except BadInput as bad:
+    except BadInput as error:
         login = program_of(role).preset.login
-        if login is None or "key" in role.options or not bad.reason.startswith("there is no key"):
+        if login is None or "key" in role.options or not error.reason.startswith("there is no key"):
             raise
-        raise BadInput(bad.field, bad.reason, f"{bad.remedy}. With a subscription, {login.remedy}") from bad
+        raise BadInput(
+            error.field, error.reason, f"{error.remedy}. With a subscription, {login.remedy}"
+        ) from error
 
 
 def check_declared(role: Role, credentials: Credentials) -> None:
@@ -148,22 +150,22 @@ def check_declared(role: Role, credentials: Credentials) -> None:
     Raises:
         BadInput: it can't.
     """
-    for place, one in role.by_provider():
+    for place, choice in role.by_provider():
         with _naming_field(role, place):
-            match one.provider:
+            match choice.provider:
                 case "openai":
-                    _access(one, credentials, _OPENAI_OPTIONS)
+                    _access(choice, credentials, _OPENAI_OPTIONS)
                 case "anthropic":
-                    _access(one, credentials, _MODEL_OPTIONS)
+                    _access(choice, credentials, _MODEL_OPTIONS)
                 case "command":
-                    _check_options(one, _COMMAND_OPTIONS)
-                    _argv(one)
+                    _check_options(choice, _COMMAND_OPTIONS)
+                    _argv(choice)
                 case "codemod":
-                    _codemod(one)
+                    _codemod(choice)
                 case "agent":
                     coding_agent(role, credentials)
                 case "":
-                    _installed(one, credentials)
+                    _installed(choice, credentials)
 
 
 def open_provider(role: Role, credentials: Credentials) -> "OpenAIProvider | AnthropicProvider":
@@ -181,11 +183,11 @@ def _naming_field(role: Role, place: str) -> Iterator[None]:
     own = f"roles.{role.name}"
     try:
         yield
-    except BadInput as bad:
+    except BadInput as error:
         if place == own:
             raise
-        remedy = bad.remedy.replace(f"[{own}] or [defaults]", f"[[{own}.next]]")
-        raise BadInput(f"{place}{bad.field.removeprefix(own)}", bad.reason, remedy) from bad
+        remedy = error.remedy.replace(f"[{own}] or [defaults]", f"[[{own}.next]]")
+        raise BadInput(f"{place}{error.field.removeprefix(own)}", error.reason, remedy) from error
 
 
 def _agent(
@@ -211,8 +213,8 @@ def _agent(
 
 def map_tokens(role: Role) -> int:
     """Return the tokens that the repository's map may take in a role's prompts; 0 if it is shown no map."""
-    models = (one for _, one in role.by_provider() if one.provider in MODEL_PROVIDERS)
-    return max((repo_map.budget(one.options) for one in models), default=0)
+    models = (choice for _, choice in role.by_provider() if choice.provider in MODEL_PROVIDERS)
+    return max((repo_map.budget(choice.options) for choice in models), default=0)
 
 
 _TEXT = (r".+", "Give it a value, or leave it out")

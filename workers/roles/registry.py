@@ -165,7 +165,7 @@ def _table(content: object, shape: type[T], field: str) -> T:
         if place == ".kind`":
             remedy = f"Use one of: {', '.join(RoleKind)}"
         elif "unknown field" in reason:
-            known = ", ".join(one.name for one in msgspec.structs.fields(shape))
+            known = ", ".join(field.name for field in msgspec.structs.fields(shape))
             remedy = f"The fields here are: {known}"
         raise BadInput(f"{field}{place.rstrip('`')}", reason, remedy) from error
 
@@ -205,7 +205,7 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
         reason = f"{entry.concurrency} is not between 1 and {MAX_CONCURRENCY}"
         raise BadInput(f"{field}.concurrency", reason, "Give the tasks in flight in one process")
     moved = entry.provider is not None and entry.provider != former.provider
-    given = {
+    overrides = {
         "description": entry.description,
         "provider": entry.provider,
         # A model and options of the former provider mean nothing to another one.
@@ -217,7 +217,7 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
     }
     options = _options(entry.options)
     kept = {} if moved else former.options
-    changes = {key: value for key, value in given.items() if value is not None}
+    changes = {key: value for key, value in overrides.items() if value is not None}
     return replace(former, options={**kept, **options}, **changes)  # type: ignore[arg-type]
 
 
@@ -235,15 +235,15 @@ def _check_argv(provider: str, options: Options, field: str) -> None:
 
     A package's provider may have an option of this name that is something else.
     """
-    given = options.get("argv", [])
-    if provider != "command" or isinstance(given, list):
+    argv = options.get("argv", [])
+    if provider != "command" or isinstance(argv, list):
         return
     try:
-        words = shlex.split(given) if isinstance(given, str) else []
+        words = shlex.split(argv) if isinstance(argv, str) else []
     except ValueError:
         words = []
     example = json.dumps(words or ["my-agent", "--json"], ensure_ascii=False)
-    raise BadInput(f"{field}.options.argv", f"{given!r} is not a list of strings", f"Write argv = {example}")
+    raise BadInput(f"{field}.options.argv", f"{argv!r} is not a list of strings", f"Write argv = {example}")
 
 
 def _options(given: Options) -> dict[str, str]:
@@ -275,12 +275,12 @@ def _installed_roles() -> Iterable[Role]:
         field = f"entry point {point.name!r} of {ROLES_GROUP}"
         try:
             loaded = point.load()
-            made = loaded() if callable(loaded) and not isinstance(loaded, Role) else loaded
-            found = [made] if isinstance(made, Role) else list(made)
+            declared = loaded() if callable(loaded) and not isinstance(loaded, Role) else loaded
+            roles = [declared] if isinstance(declared, Role) else list(declared)
         except Exception as error:
             remedy = "Correct or uninstall the package that declares it"
             raise BadInput(field, f"it fails: {type(error).__name__}: {error}", remedy) from error
-        for role in found:
+        for role in roles:
             if not isinstance(role, Role):
                 raise BadInput(field, f"it gives {type(role).__name__}, not Role", "Give Role objects")
             _check_name(role.name, field)

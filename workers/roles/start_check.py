@@ -40,11 +40,13 @@ async def check_models(
     """Ask the servers of these valid roles at the same time, once for each key and model."""
     asked: dict[tuple[str, str], asyncio.Task[CallFailed | None]] = {}
     async with asyncio.TaskGroup() as group:
-        for _, one in (pair for role in roles for pair in _to_ask(role)):
-            if _question(one) not in asked:
-                asked[_question(one)] = group.create_task(_ask(one, credentials, seconds))
+        for _, choice in (pair for role in roles for pair in _to_ask(role)):
+            if _question(choice) not in asked:
+                asked[_question(choice)] = group.create_task(_ask(choice, credentials, seconds))
     return {
-        role.name: tuple(_checked(place, one, asked[_question(one)].result()) for place, one in _to_ask(role))
+        role.name: tuple(
+            _checked(place, choice, asked[_question(choice)].result()) for place, choice in _to_ask(role)
+        )
         for role in roles
     }
 
@@ -54,9 +56,9 @@ def _to_ask(role: Role) -> list[tuple[str, Role]]:
     if role.provider == CODING_AGENT:
         role = replace(role, model="")  # it may be an alias that only the program knows, such as `sonnet`
     return [
-        (place, one)
-        for place, one in model_of(role).by_provider()
-        if one.provider in MODEL_PROVIDERS and one.options.get("check_at_start", "true") == "true"
+        (place, choice)
+        for place, choice in model_of(role).by_provider()
+        if choice.provider in MODEL_PROVIDERS and choice.options.get("check_at_start", "true") == "true"
     ]
 
 

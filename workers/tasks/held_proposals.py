@@ -45,7 +45,7 @@ class HeldChange:
             self.proposed,
             edits=tuple(edits.values()),
             extends=self.reference,
-            usage=total([one for one in (self.proposed.usage, usage) if one is not None]),
+            usage=total([part for part in (self.proposed.usage, usage) if part is not None]),
         )
         if excess := excess_of(combined):
             raise AgentError(f"the change is too large with its tests: {excess}")
@@ -162,7 +162,7 @@ def compare_files(
             if file.content is not None:
                 store.add(file.content)
         old, new = (
-            store.tree({one.path: one.entry for one in side if one.entry}) for side in (before, after)
+            store.tree({file.path: file.entry for file in side if file.entry}) for side in (before, after)
         )
         diff = store.patch(old, new, with_binary=False)
     return WholeChange(

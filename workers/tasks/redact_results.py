@@ -47,12 +47,12 @@ def _redact_result(result: Result, redact: Redact) -> Result:
         return msgspec.structs.replace(result, tasks=tasks)
     if isinstance(result, Found):
         shares = tuple(
-            msgspec.structs.replace(one, problems=tuple(_redact_problem(p, redact) for p in one.problems))
-            for one in result.shares
+            msgspec.structs.replace(share, problems=tuple(_redact_problem(p, redact) for p in share.problems))
+            for share in result.shares
         )
         examples = tuple(
-            msgspec.structs.replace(one, problem=_redact_problem(one.problem, redact))
-            for one in result.examples
+            msgspec.structs.replace(example, problem=_redact_problem(example.problem, redact))
+            for example in result.examples
         )
         return msgspec.structs.replace(result, shares=shares, examples=examples)
     if isinstance(result, Worked):
@@ -76,7 +76,7 @@ def _redact_words(words: S, redact: Redact) -> S:
     clean = {
         name: clean_text(text, redact)
         if isinstance(text, str)
-        else tuple(clean_text(one, redact) for one in text)
+        else tuple(clean_text(item, redact) for item in text)
         for name, text in held.items()
     }
     return msgspec.structs.replace(words, **clean) if clean != held else words

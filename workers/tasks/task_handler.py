@@ -162,23 +162,23 @@ class TaskHandler(Handler):
     async def _handle(self, record: Record, task: Task) -> Sequence[Outgoing]:
         if not await is_awaited(self._workspaces, task):
             return ()
-        made = await self._load_stored(task)
-        if made is None and not task.is_last_call:
+        stored = await self._load_stored(task)
+        if stored is None and not task.is_last_call:
             self._pauses.check_start(task)
             await self._wait_for_previous(record.key)
-            made = await self._execute(task) if await self._wait_for_room(task) else None
-        if made is None:
+            stored = await self._execute(task) if await self._wait_for_room(task) else None
+        if stored is None:
             return ()
-        await self._workspaces.cache_contents(made)
+        await self._workspaces.cache_contents(stored)
         kind = kind_of(task.work)
         if kind.continues_round:
             # The next merge of this file is made on top of this one, or it would be overtaken.
-            await self._writer.append(made)
+            await self._writer.append(stored)
             await self._wait_until_decided(task, task.deadline_seconds)
             return ()
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
             self._last[record.key] = task
-        return (self._writer.outgoing(made),)
+        return (self._writer.outgoing(stored),)
 
     async def _execute_shared(self, task: Task) -> None:
         """Do work that serves a whole workspace.
@@ -275,8 +275,8 @@ class TaskHandler(Handler):
             payload = failure(
                 task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
             )
-        except BadInput as bad:
-            payload = failure(task, str(bad), refusal=Refusal.of(bad))
+        except BadInput as invalid:
+            payload = failure(task, str(invalid), refusal=Refusal.of(invalid))
         except Unavailable as unavailable:
             if should_wait(task, unavailable):
                 raise

@@ -122,9 +122,9 @@ class ReviewerAgent:
 
     async def _vote(self, base: SeenFile | None, file: SeenFile) -> Vote:
         path = file.path
-        found = await problems(path, base.content if base else None, file.content, self._target)
-        comments = tuple(problem.comment(path) for problem in (*blocking(found), *_remarks(found)))
-        return Vote(approved=not blocking(found), comments=comments)
+        objections = await problems(path, base.content if base else None, file.content, self._target)
+        comments = tuple(problem.comment(path) for problem in (*blocking(objections), *_remarks(objections)))
+        return Vote(approved=not blocking(objections), comments=comments)
 
     async def close(self) -> None:
         """Do nothing: the agent holds no resources."""

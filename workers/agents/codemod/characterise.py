@@ -145,15 +145,25 @@ def characterise(path: str, test_path: str, tree: ast.Module) -> bytes | None:
     """
     if not is_importable(path):
         return None
-    found = surface(tree)
-    public = _certain(found.public(path))
-    constants = {name: one.value for name, one in public.items() if one.kind is Kind.CONSTANT}
+    module_surface = surface(tree)
+    public = _certain(module_surface.public(path))
+    constants = {
+        name: definition.value for name, definition in public.items() if definition.kind is Kind.CONSTANT
+    }
     long = {name: repr(value) for name, value in constants.items() if len(repr(value)) > _LONGEST_VALUE}
-    exported = _exported(found)
+    exported = _exported(module_surface)
     sections = {
-        "names": [name for name, one in public.items() if one.kind in (Kind.OTHER, Kind.IMPORT)],
-        "functions": {name: one.signature for name, one in public.items() if one.kind is Kind.FUNCTION},
-        "classes": {name: _class(one) for name, one in public.items() if one.kind is Kind.CLASS},
+        "names": [
+            name for name, definition in public.items() if definition.kind in (Kind.OTHER, Kind.IMPORT)
+        ],
+        "functions": {
+            name: definition.signature
+            for name, definition in public.items()
+            if definition.kind is Kind.FUNCTION
+        },
+        "classes": {
+            name: _class(definition) for name, definition in public.items() if definition.kind is Kind.CLASS
+        },
         "constants": {name: value for name, value in constants.items() if name not in long},
         "hashes": {name: hashlib.sha256(text.encode()).hexdigest() for name, text in long.items()},
     }
@@ -168,21 +178,23 @@ def _exported(found: Surface) -> str:
 
 
 def _certain(definitions: Mapping[str, PublicName]) -> dict[str, PublicName]:
-    return {name: one for name, one in definitions.items() if one.certain}
+    return {name: definition for name, definition in definitions.items() if definition.certain}
 
 
 def _class(definition: PublicName) -> tuple[list[str] | None, dict[str, object], dict[str, object]]:
     """Bases, public methods, and public attributes that are short literals."""
     members = _certain(definition.members)
     methods: dict[str, object] = {
-        name: (str(one.kind), one.signature)
-        for name, one in members.items()
-        if one.kind in _METHODS and (not name.startswith("_") or name == "__init__")
+        name: (str(member.kind), member.signature)
+        for name, member in members.items()
+        if member.kind in _METHODS and (not name.startswith("_") or name == "__init__")
     }
     attributes: dict[str, object] = {
-        name: one.value
-        for name, one in members.items()
-        if one.kind is Kind.CONSTANT and not name.startswith("_") and len(repr(one.value)) <= _LONGEST_VALUE
+        name: member.value
+        for name, member in members.items()
+        if member.kind is Kind.CONSTANT
+        and not name.startswith("_")
+        and len(repr(member.value)) <= _LONGEST_VALUE
     }
     bases = definition.bases
     # What a metaclass or decorator makes of an attribute (Enum) is not in the text.

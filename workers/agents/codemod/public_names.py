@@ -124,22 +124,22 @@ class _Scope:
                     values = [*args, *(keyword.value for keyword in keywords)]
                     self.touched.update(value.id for value in values if isinstance(value, ast.Name))
                 case ast.ImportFrom(names=imported):
-                    self.aliases.update((one.asname or one.name, one.name) for one in imported)
+                    self.aliases.update((alias.asname or alias.name, alias.name) for alias in imported)
 
 
 def _definitions(body: Sequence[ast.stmt], scope: _Scope) -> dict[str, PublicName]:
     """Return the names that a module or class binds, in the order of their first binding."""
-    found: dict[str, PublicName] = {}
+    definitions: dict[str, PublicName] = {}
     for name, statement, blocks in bindings(body):
         runs = [_runs(block) for block in blocks]
         if False in runs:
             continue
         if isinstance(statement, ast.Delete):
-            found.pop(name, None)
+            definitions.pop(name, None)
         elif definition := _describe(name, statement, scope):
-            once = all(runs) and name not in found and name not in scope.shared
-            found[name] = replace(definition, certain=once)
-    return found
+            once = all(runs) and name not in definitions and name not in scope.shared
+            definitions[name] = replace(definition, certain=once)
+    return definitions
 
 
 def _runs(block: Block) -> bool | None:
@@ -264,7 +264,7 @@ def signature(arguments: ast.arguments) -> str | None:
     ]
     if arguments.kwarg:
         shown.append(f"**{arguments.kwarg.arg}")
-    mangled = any(one.lstrip("*").startswith("__") for one in shown)
+    mangled = any(parameter.lstrip("*").startswith("__") for parameter in shown)
     return None if mangled else f"({', '.join(shown)})"
 
 

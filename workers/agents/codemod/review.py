@@ -57,12 +57,12 @@ async def problems(
         # What never was Python of ours (Python 2, a template) is not broken by staying so.
         broken = not isinstance(old, Unparsable)
         return (Regression("unparsable", f"does not parse: {new.reason}", new.line),) if broken else ()
-    found = await _new_findings(path, before or b"", after, target_version)
+    new_findings = await _new_findings(path, before or b"", after, target_version)
     if not isinstance(old, Unparsable):
         if is_empty(new) and not is_empty(old):
             return (Regression("emptied", "no statement of the file is left", 0),)
-        found = [*_lost(path, old, new), *found]
-    return tuple(found[:MAX_COMMENTS])
+        new_findings = [*_lost(path, old, new), *new_findings]
+    return tuple(new_findings[:MAX_COMMENTS])
 
 
 async def _new_findings(path: str, before: bytes, after: bytes, target_version: str) -> list[Regression]:
@@ -92,8 +92,8 @@ def _lost(path: str, old: ast.Module, new: ast.Module) -> Iterator[Regression]:
     yield from _lost_members("", public, now.names)
     if was.exported is not None and now.exported is not None:
         for name in was.exported:
-            gone = name in public and name not in now.names  # and said already
-            if name not in now.exported and not gone:
+            is_reported = name in public and name not in now.names  # and said already
+            if name not in now.exported and not is_reported:
                 yield Regression("lost", f"{name} is not in __all__ any more", 0)
 
 

@@ -89,8 +89,12 @@ class RuffRules:
             AgentError: ruff could not be run on it.
         """
         select = rules or self.select
-        found = await findings(path, content, select, self.target_version)
-        done = Counter(one.rule for one in found if one.fix and one.fix.applicability == "safe")
+        violations = await findings(path, content, select, self.target_version)
+        done = Counter(
+            violation.rule
+            for violation in violations
+            if violation.fix and violation.fix.applicability == "safe"
+        )
         if not done:
             return Rewrite(content, {})
         return Rewrite(

@@ -131,7 +131,7 @@ class _Tidy(cst.CSTTransformer):
         if len(needless) == len(body):
             needless = needless[1:]
         self.done["pass"] += len(needless)
-        left = [statement for statement in body if not any(statement is one for one in needless)]
+        left = [statement for statement in body if not any(statement is candidate for candidate in needless)]
         return updated_node.with_changes(body=left)
 
     # one-line

@@ -68,19 +68,23 @@ def read_claude_settings(directory: Path) -> ClaudeSettings:
     for path in (directory / "settings.json", *managed_settings_files()):
         read = read_settings(path, ClaudeSettings)
         read.env, read.model_overrides = merged.env | read.env, merged.model_overrides | read.model_overrides
-        given = {name: value for name, value in msgspec.structs.asdict(read).items() if value}
-        merged = msgspec.structs.replace(merged, **given)
+        values = {name: value for name, value in msgspec.structs.asdict(read).items() if value}
+        merged = msgspec.structs.replace(merged, **values)
     return merged
 
 
 def project_variables(start: Path) -> dict[str, tuple[Path, str]]:
     """Return the file and the value of each variable in the settings of the surrounding project."""
-    found: dict[str, tuple[Path, str]] = {}
+    settings: dict[str, tuple[Path, str]] = {}
     for folder in (start, *start.parents):
         for path in (folder / ".claude/settings.local.json", folder / ".claude/settings.json"):
             with suppress(BadInput):  # a file that can't be read names no server
                 variables = read_settings(path, ClaudeSettings).variables
-                found = {name: (path, value) for name, value in variables.items()} | found
+                settings = {name: (path, value) for name, value in variables.items()} | settings
         if os.path.exists(folder / ".git"):
             break
-    return {name: one for name, one in found.items() if (is_on(one[1]) if name in SWITCHES else one[1])}
+    return {
+        name: setting
+        for name, setting in settings.items()
+        if (is_on(setting[1]) if name in SWITCHES else setting[1])
+    }

@@ -173,7 +173,7 @@ def _name(variables: Mapping[str, str], *names: str) -> str:
 def _read_profile(variables: Mapping[str, str]) -> dict[str, str]:
     """Return the settings of the AWS profile and of its services. Importing botocore takes too long."""
     profile, directory = variables.get("AWS_PROFILE", "default"), f"{variables.get('HOME', '')}/.aws"
-    found: dict[str, str] = {}
+    values: dict[str, str] = {}
     for path in (
         variables.get("AWS_CONFIG_FILE", f"{directory}/config"),
         variables.get("AWS_SHARED_CREDENTIALS_FILE", f"{directory}/credentials"),
@@ -184,7 +184,7 @@ def _read_profile(variables: Mapping[str, str]) -> dict[str, str]:
         except (configparser.Error, ValueError):  # its text may quote a secret
             raise UnsupportedSetting(f"{path}, which can't be read", "Correct the file") from None
         for section in filter(parser.has_section, (profile, f"profile {profile}")):
-            found |= parser[section]
-        if parser.has_section(services := f"services {found.get('services')}"):
-            found |= parser[services]
-    return {name: value for name, value in found.items() if value}
+            values |= parser[section]
+        if parser.has_section(services := f"services {values.get('services')}"):
+            values |= parser[services]
+    return {name: value for name, value in values.items() if value}

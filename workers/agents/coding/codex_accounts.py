@@ -71,7 +71,9 @@ def codex_account(directory: Path, default: Account, environment: Mapping[str, s
     key = environment.get(provider.env_key, provider.experimental_bearer_token)
     if not key and provider.requires_openai_auth:
         key = _login(directory, provider.base_url, default, environment).key
-    from_variables = {name: environment.get(one, "") for name, one in provider.env_http_headers.items()}
+    from_variables = {
+        name: environment.get(variable, "") for name, variable in provider.env_http_headers.items()
+    }
     headers = {**provider.http_headers, **from_variables}
     is_azure = "azure" in f"{named} {provider.name} {provider.base_url}".lower()
     if is_azure and provider.env_key and not key:

@@ -40,8 +40,8 @@ def configured_account(preset: str, default: Account, environment: Mapping[str, 
         return default
     try:
         return read(login.directory_in(environment), default, environment)
-    except BadInput as bad:  # it must stop this agent only, not every command
-        return _refused(default, bad)
+    except BadInput as error:  # it must stop this agent only, not every command
+        return _refused(default, error)
 
 
 def claude_account(default: Account, environment: Mapping[str, str]) -> Account:

@@ -24,14 +24,17 @@ class Inbox:
     @property
     def unread(self) -> Sequence[UserMessage]:
         """The messages that were not taken yet."""
-        return [one for one in self.messages if one.number > self.taken]
+        return [message for message in self.messages if message.number > self.taken]
 
     async def refresh(self) -> None:
         """Fetch new messages. If that fails until the agent ends, its job starts another round for them."""
         if self.read is not None:
             last = self.messages[-1].number if self.messages else 0
             with suppress(Unavailable):
-                self.messages = (*self.messages, *(one for one in await self.read() if one.number > last))
+                self.messages = (
+                    *self.messages,
+                    *(message for message in await self.read() if message.number > last),
+                )
 
     def take(self) -> str:
         """Return the unread messages as one text for the agent; empty if there are none."""

@@ -35,8 +35,8 @@ def judge_edits(
         return unapplied_work(aside)
     if undecided := [edit.path for edit in made.edits if edit.before is None and original_of(edit.path)]:
         return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
-    said = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
-    is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in said.splitlines())
+    agent_text = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
+    is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in agent_text.splitlines())
     marked = [
         edit.path
         for edit in made.edits
@@ -87,9 +87,11 @@ def objection_to(
         message = messages.secret_message(named) if has_secret else messages.left_out_message(named)
         return Objection(f"these edits can't land: {brief}", message, is_final=True)
     if not has_work:
-        said = progress.summary.strip()[:MAX_QUOTE_CHARS]
+        summary = progress.summary.strip()[:MAX_QUOTE_CHARS]
         reason = (
-            f"it changed nothing, and said: {said}" if said else "it changed nothing, and did not say why"
+            f"it changed nothing, and said: {summary}"
+            if summary
+            else "it changed nothing, and did not say why"
         )
         return Objection(reason, messages.no_change_message())
     return None
@@ -113,8 +115,8 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
 
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:
     """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
-    named = _brief(messages.listed([one.path for one in undoings]), len(undoings))
-    marked = {one.path: MARKED for one in undoings if one.question == MARKED}
+    named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
+    marked = {undoing.path: MARKED for undoing in undoings if undoing.question == MARKED}
     message = messages.conflict_message(marked) if marked else ""
     return Objection(f"it would undo the work of others in {named}", message)
 
@@ -145,4 +147,4 @@ def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:
     if not work.writes:
         return []
     allowed = compile_globs(work.writes, "writes")
-    return [path for path in paths if not any(one.match_file(path) for one in allowed)]
+    return [path for path in paths if not any(spec.match_file(path) for spec in allowed)]

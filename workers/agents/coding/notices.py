@@ -72,7 +72,7 @@ def _moves(before: FileVersion, after: FileVersion) -> Iterator[str]:
 
 
 def _diff(before: FileVersion, after: FileVersion, contents: Mapping[str, bytes]) -> str:
-    texts = [contents.get(one.entry.blob, b"") if one.entry else b"" for one in (before, after)]
+    texts = [contents.get(version.entry.blob, b"") if version.entry else b"" for version in (before, after)]
     if after.entry is None or any(
         b"\0" in text[:BINARY_PROBE] or len(text) > _MAX_DIFFED_BYTES for text in texts
     ):

@@ -142,10 +142,10 @@ def start_of(preset: Preset, places: PresetValues) -> Start:
         for name, value in preset.environment.items()
         if places.url or not ("{url}" in value or "{key}" in value)
     }
-    arguments = [one for argument in preset.argv for one in groups.get(argument, (argument,))]
+    arguments = [expanded for argument in preset.argv for expanded in groups.get(argument, (argument,))]
     in_argv = any("{message}" in argument for argument in preset.argv)
     return Start(
-        argv=(preset.program, *(_filled(one, values) for one in arguments)),
+        argv=(preset.program, *(_filled(argument, values) for argument in arguments)),
         environment={name: _filled(value, values) for name, value in environment.items()},
         files={path: _filled(content, values) for path, content in preset.files.items()},
         stdin=b"" if in_argv else encode_message(preset, places.message),

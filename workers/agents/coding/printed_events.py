@@ -135,30 +135,30 @@ def stored_cost(session: bytes, paths: EventPaths | None) -> Progress:
     if paths is not None and paths.tokens:
         counting = EventPaths(cost=paths.cost, tokens=paths.tokens)
         for line in reversed(session.splitlines()):
-            if any((found := progress_after(Progress(), line, counting)).tokens):
-                return found
+            if any((line_progress := progress_after(Progress(), line, counting)).tokens):
+                return line_progress
     return Progress()
 
 
 def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> Progress:
-    found = {name: _search(path, event) for name, path in msgspec.structs.asdict(paths).items() if path}
-    piece = _encodable(str(found.get("piece") or ""))
-    whole = (before.summary if before.is_piece else "") + piece if piece else _text(found.get("summary"))
-    session = _text(found.get("session"))
+    fields = {name: _search(path, event) for name, path in msgspec.structs.asdict(paths).items() if path}
+    piece = _encodable(str(fields.get("piece") or ""))
+    whole = (before.summary if before.is_piece else "") + piece if piece else _text(fields.get("summary"))
+    session = _text(fields.get("session"))
     return Progress(
         session=session if _SESSION_ID.fullmatch(session) else before.session,
-        step=_text(found.get("step"))[:MAX_STEP_CHARS] or before.step,
+        step=_text(fields.get("step"))[:MAX_STEP_CHARS] or before.step,
         summary=_limited(whole) or before.summary,
         answer=_limited(whole) if ANSWER_MARK.search(whole) else before.answer,
-        has_ended=before.has_ended or bool(found.get("ended")),
-        failure=_text(found.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
-        denied=before.denied + tuple(map(_text, found.get("denied") or ())),
-        cost_usd=_dollars(found.get("cost")) or before.cost_usd,
-        tokens=_tokens(found.get("tokens")) or before.tokens,
-        limit_ends=ends if isinstance(ends := found.get("limit_ends"), int) and ends else before.limit_ends,
+        has_ended=before.has_ended or bool(fields.get("ended")),
+        failure=_text(fields.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
+        denied=before.denied + tuple(map(_text, fields.get("denied") or ())),
+        cost_usd=_dollars(fields.get("cost")) or before.cost_usd,
+        tokens=_tokens(fields.get("tokens")) or before.tokens,
+        limit_ends=ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends,
         events=before.events + 1,
         is_piece=bool(piece),
-        printed=() if piece else tuple(one for one in _printed(before, found) if one[1]),
+        printed=() if piece else tuple(entry for entry in _printed(before, fields) if entry[1]),
     )
 
 
@@ -209,7 +209,9 @@ def _encodable(text: str) -> str:
 
 def _tokens(value: object) -> tuple[int, int, int] | None:
     match value:
-        case [int(into), int(cached), int(out)] if all(0 <= one < MAX_TOKENS for one in (into, cached, out)):
+        case [int(into), int(cached), int(out)] if all(
+            0 <= count < MAX_TOKENS for count in (into, cached, out)
+        ):
             return (into, cached, out) if into else None
     return None
 

@@ -73,8 +73,8 @@ def program_of(role: Role) -> AgentProgram:
         BadInput: there is no such preset, or its program is not installed.
     """
     field, options, preset = f"roles.{role.name}.options", role.options, _preset(role)
-    found = shutil.which(preset.program)
-    if found is None:
+    executable = shutil.which(preset.program)
+    if executable is None:
         remedy = (
             f"Run `{preset.install}` where its worker runs"
             if preset.install
@@ -83,7 +83,7 @@ def program_of(role: Role) -> AgentProgram:
         raise BadInput(
             f"{field}.preset", f"{preset.title} is not installed: there is no {preset.program!r}", remedy
         )
-    defaults = AgentProgram(preset, found, paths_of(Path(found)), role)
+    defaults = AgentProgram(preset, executable, paths_of(Path(executable)), role)
     return replace(
         defaults,
         model=_with_api(role, preset),
@@ -116,16 +116,16 @@ def _login_of(role: Role, preset: Preset) -> Path | None:
     """
     if "login" not in role.options:
         return None
-    field, given = f"roles.{role.name}.options.login", role.options["login"]
+    field, login_option = f"roles.{role.name}.options.login", role.options["login"]
     if preset.login is None:
-        known = ", ".join(name for name, one in presets().items() if one.login is not None)
+        known = ", ".join(name for name, candidate in presets().items() if candidate.login is not None)
         raise BadInput(field, f"{preset.title} can't use a login here", f"Use a key, or one of: {known}")
-    directory = Path(given).expanduser()
+    directory = Path(login_option).expanduser()
     if os.environ.get(preset.login.token):
         return directory
     if missing := [name for name in preset.login.files if not (directory / name).is_file()]:
         remedy = f"Run `{preset.login.renew}` where its worker runs"
-        raise BadInput(field, f"there is no login in {given!r}: it has no {missing[0]!r}", remedy)
+        raise BadInput(field, f"there is no login in {login_option!r}: it has no {missing[0]!r}", remedy)
     return directory
 
 
@@ -157,10 +157,10 @@ def paths_of(program: Path) -> tuple[str, ...]:
 
     These are whole packages for npm and Python, and otherwise the program's directory.
     """
-    found = dict.fromkeys((*_paths_of(program.absolute()), *_paths_of(program.resolve())))
+    paths = dict.fromkeys((*_paths_of(program.absolute()), *_paths_of(program.resolve())))
     if interpreter := shutil.which(interpreter_of(program)):
-        found |= dict.fromkeys(map(Path, paths_of(Path(interpreter))))
-    return tuple(str(path) for path in found if not any(map(path.is_relative_to, SYSTEM)))
+        paths |= dict.fromkeys(map(Path, paths_of(Path(interpreter))))
+    return tuple(str(path) for path in paths if not any(map(path.is_relative_to, SYSTEM)))
 
 
 def _paths_of(program: Path) -> tuple[Path, ...]:

@@ -74,8 +74,8 @@ class RedisActivities:
     async def read(self, task_ids: Sequence[str]) -> Mapping[str, Activity]:
         """Return the activities of those tasks whose agents are running."""
         raws = await self._redis.mget([self._key(task_id) for task_id in task_ids]) if task_ids else []
-        found = zip(task_ids, raws, strict=True)
-        return {task_id: _ACTIVITIES.decode(raw) for task_id, raw in found if isinstance(raw, bytes)}
+        stored = zip(task_ids, raws, strict=True)
+        return {task_id: _ACTIVITIES.decode(raw) for task_id, raw in stored if isinstance(raw, bytes)}
 
     async def begin(self, task: Task, newest: int) -> Begun:
         """Return the start of a task's round: the newest snapshot, unless the round was started before.

@@ -164,8 +164,8 @@ class AgentRun:
         pattern = self.program.preset.session
         if not self.session_id or not pattern:
             return "", None
-        found = sorted(self.sandbox.home.glob(pattern.replace("{session}", self.session_id)))
-        path = str(found[-1].relative_to(self.sandbox.home)) if found else ""
+        session_files = sorted(self.sandbox.home.glob(pattern.replace("{session}", self.session_id)))
+        path = str(session_files[-1].relative_to(self.sandbox.home)) if session_files else ""
         with Directory(self.sandbox.home) as home:
             return path, home.read(path, limit) if path else None
 
@@ -292,11 +292,11 @@ class AgentRun:
         if self.calls.failure is not None:
             raise self.calls.failure
         self._note_session(progress)
-        made = await self.checkout.collect()
+        collected = await self.checkout.collect()
         spent = self.calls.spent
         activity = Activity(
             step=progress.step,
-            files=tuple(edit.path for edit in made.edits[: messages.MAX_LISTED]),
+            files=tuple(edit.path for edit in collected.edits[: messages.MAX_LISTED]),
             cost_usd=spent.cost_usd if spent else progress.cost_usd,
             tokens=spent.tokens_in + spent.tokens_out if spent else 0,
             waiting=self.calls.waiting,
@@ -313,7 +313,7 @@ class AgentRun:
             await self.inbox.refresh()
         if is_replaying:
             return ""
-        message = await news(made) if news and not find_full_disk(self.folders) else ""
+        message = await news(collected) if news and not find_full_disk(self.folders) else ""
         # A refusal is no reason to interrupt a program, or to start another turn.
         refused = self.refusals.take() if self.program.preset.listens and not progress.has_ended else ""
         return "\n\n".join(filter(None, (message, refused)))
@@ -322,7 +322,7 @@ class AgentRun:
 def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
     """Return the error of a program that has failed; None if it has ended normally."""
     progress, title = ended.progress, preset.title
-    said = (progress.failure or ended.errors.strip()[-MAX_QUOTE_CHARS:] or progress.step).strip()
+    reason = (progress.failure or ended.errors.strip()[-MAX_QUOTE_CHARS:] or progress.step).strip()
     if progress.failure:
         return AgentError(f"{title}: {progress.failure[:MAX_QUOTE_CHARS]}", retryable=True)
     if ended.timed_out:
@@ -330,6 +330,6 @@ def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
     has_ended = progress.has_ended if preset.events is not None else ended.exit_code == 0
     if not has_ended:
         return AgentError(
-            f"{title} ended with exit status {ended.exit_code}: {said or 'no reason'}", retryable=True
+            f"{title} ended with exit status {ended.exit_code}: {reason or 'no reason'}", retryable=True
         )
     return None

@@ -59,7 +59,7 @@ class Transcript:
     async def _flush(self) -> None:
         entries = [
             self._entry(kind, "\n".join(text for _, text in texts))
-            for kind, texts in groupby(self._pending, key=lambda one: one[0])
+            for kind, texts in groupby(self._pending, key=lambda entry: entry[0])
         ]
         self._pending.clear()
         if entries:

@@ -69,7 +69,7 @@ class UserSetup:
             (home, "", personal.home_paths),
         ):
             for file in (
-                file for glob in globs for found in root.glob(glob) for file in shareable_files(found)
+                file for glob in globs for matched in root.glob(glob) for file in shareable_files(matched)
             ):
                 if (room := room - file.stat().st_size) < 0:
                     reason = f"with it, the personal files are over {MAX_PERSONAL_BYTES // 1024**2} MB"

@@ -251,12 +251,12 @@ class ModelAgent(Agent):
         answer, flaws = read_answer(context, reply.text)
         if answer is None:
             return None, flaws
-        found = tuple(
+        messages = tuple(
             Mismatch(_PROBLEMS.get(validator, EditFlaw.INVALID), "", text)
             for validator in self._validators
             for text in validator(context, answer)
         )
-        return (None if found else answer), found
+        return (None if messages else answer), messages
 
     @override
     async def close(self) -> None:
@@ -331,18 +331,18 @@ def _json(text: str, shape: type[T]) -> tuple[T | None, tuple[Mismatch, ...]]:
     except msgspec.MsgspecError as error:
         reason = str(error)
     answer = answer_of(text, json_object)
-    found: list[T] = []
+    candidates: list[T] = []
     for item in answer.items:
         try:
-            found.append(decoding.from_json(item, type=shape))
+            candidates.append(decoding.from_json(item, type=shape))
         except msgspec.MsgspecError as error:
             reason = str(error)
     if answer.flaw:
         return None, (Mismatch(EditFlaw.MALFORMED, "", answer.flaw),)
-    if found and all(each == found[0] for each in found):
-        return found[0], ()
-    if found:
-        reason = f"it holds {len(found)} different ones"
+    if candidates and all(candidate == candidates[0] for candidate in candidates):
+        return candidates[0], ()
+    if candidates:
+        reason = f"it holds {len(candidates)} different ones"
     return None, (
         Mismatch(EditFlaw.MALFORMED, "", f"The reply is not the JSON that was asked for: {reason}."),
     )

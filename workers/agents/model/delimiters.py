@@ -77,7 +77,7 @@ class BlockReader:
         if (at := bisect_right(ends, start)) < len(ends):
             return Delimited(kind, tuple(lines[start + 1 : ends[at]]), mark)
         marks = self._marks[kind]
-        at = bisect_right(marks, start, key=lambda each: each.line)
+        at = bisect_right(marks, start, key=lambda mark: mark.line)
         near = marks[at : at + 2 * MAX_NESTED + 2]
         if end := _end_of_search(near) if kind == "SEARCH" else _end_of(near):
             return Delimited(kind, tuple(lines[start + 1 : end]))
@@ -106,16 +106,16 @@ class _Mark(NamedTuple):
 
 def _marks(lines: Sequence[str]) -> list[_Mark]:
     """Return the delimiters among the lines."""
-    found: list[_Mark] = []
+    marks: list[_Mark] = []
     for i, line in enumerate(lines):
         if line.startswith("=======") and (divides := _DIVIDER.match(line)):
-            found.append(_Mark(i, False, "", divides[1] or ""))
+            marks.append(_Mark(i, False, "", divides[1] or ""))
         elif line.startswith("<<<<<<< ") and (opened := _OPEN.match(line)):
-            found.append(_Mark(i, True, opened[1], opened[2] or ""))
+            marks.append(_Mark(i, True, opened[1], opened[2] or ""))
         elif line.startswith(">>>>>>> ") and (closed := _CLOSE.match(line)):
             kind = "SEARCH" if closed[1] == "REPLACE" else closed[1]
-            found.append(_Mark(i, False, kind, closed[2] or ""))
-    return found
+            marks.append(_Mark(i, False, kind, closed[2] or ""))
+    return marks
 
 
 def _end_of(marks: Iterable[_Mark]) -> int | None:
@@ -208,7 +208,7 @@ def new_id(*texts: str) -> str:
     """Return an id that none of the texts holds."""
     digest = sha256("\0".join(texts).encode("utf-8", "replace")).hexdigest()
     ids = (digest[i : i + 4] for i in range(len(digest) - 3))
-    return next((each for each in ids if not any(each in text for text in texts)), digest[:16])
+    return next((candidate for candidate in ids if not any(candidate in text for text in texts)), digest[:16])
 
 
 def with_id(how: str, mark: str) -> str:

@@ -320,11 +320,11 @@ def _bare(block: EditBlock, lines: Sequence[str], text: Text) -> tuple[str, ...]
 def _regions(text: Text, blocks: Sequence[EditBlock]) -> tuple[list[Replacement], bool | None]:
     """Return the disjoint regions that the blocks replace, and whether the last line gets a newline."""
     read = [(*_region(text, block), block) for block in blocks]
-    found = sorted(read, key=lambda each: (each[0].start, each[0].stop))
-    for (one, *_), (other, _, block) in pairwise(found):
-        if other.start < one.stop:
+    ordered = sorted(read, key=lambda replacement: (replacement[0].start, replacement[0].stop))
+    for (previous, *_), (other, _, block) in pairwise(ordered):
+        if other.start < previous.stop:
             raise _Flawed(EditFlaw.OVERLAP, block.name, "it changes lines that another block changes too.")
-    return [region for region, *_ in found], next((end for _, end, _ in found if end is not None), None)
+    return [region for region, *_ in ordered], next((end for _, end, _ in ordered if end is not None), None)
 
 
 def _region(text: Text, block: EditBlock) -> tuple[Replacement, bool | None]:
@@ -334,16 +334,24 @@ def _region(text: Text, block: EditBlock) -> tuple[Replacement, bool | None]:
         for search, replacement in block.content.divisions()
     ]
     # A conflict in the content is not torn apart where it can be read as a whole.
-    whole = [each for each in readings if keeps_conflicts_whole(each[0]) and keeps_conflicts_whole(each[1])]
+    whole = [
+        reading
+        for reading in readings
+        if keeps_conflicts_whole(reading[0]) and keeps_conflicts_whole(reading[1])
+    ]
     readings = whole or readings
-    found = [(place, *each) for each in readings if (place := _only_place(block, text, each[0])) is not None]
-    if len(found) == 1 and not _is_cut_short(text, *found[0][:2], [search for search, _ in readings]):
-        start, search, replacement = found[0]
+    placed = [
+        (place, *reading)
+        for reading in readings
+        if (place := _only_place(block, text, reading[0])) is not None
+    ]
+    if len(placed) == 1 and not _is_cut_short(text, *placed[0][:2], [search for search, _ in readings]):
+        start, search, replacement = placed[0]
         had, has = (_is_unended(block, lines, text) for lines in (search, replacement))
         search, replacement = search[: len(search) - had], replacement[: len(replacement) - has]
         region = trimmed(text, Replacement(start, start + len(search), replacement))
         return region, (not has if had or has else None)
-    raise _unreadable(text, block, readings[0][0], is_found=bool(found))
+    raise _unreadable(text, block, readings[0][0], is_found=bool(placed))
 
 
 def _is_cut_short(text: Text, start: int, search: Sequence[str], searches: Sequence[Sequence[str]]) -> bool:

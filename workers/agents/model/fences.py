@@ -77,10 +77,12 @@ def delimiter_id(context: Context) -> str:
     """Return the id that delimiters need if the task's texts have lines like them; else empty."""
     theirs = context.merge.theirs if context.merge is not None else None
     files = (context.file, *context.others, theirs, context.base)
-    texts = (charset_of(one.content).decode(one.content) for one in files if one is not None and one.content)
+    texts = (
+        charset_of(file.content).decode(file.content) for file in files if file is not None and file.content
+    )
     return id_for(context.task.goal, *map(str, context.task.answers), *texts)
 
 
 def intents(items: Sequence[Intent]) -> str:
     """Format the intents of changes as the end of a title."""
-    return "; ".join(f"by {one.role or 'somebody'} ({one.summary or 'no summary'})" for one in items)
+    return "; ".join(f"by {intent.role or 'somebody'} ({intent.summary or 'no summary'})" for intent in items)

@@ -278,7 +278,8 @@ def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
             for i, side in enumerate(sides, 1)
         ),
         *feedback_parts(
-            "Tried before, without success:", [f"{one.strategy}: {one.reason}" for one in work.tried]
+            "Tried before, without success:",
+            [f"{attempt.strategy}: {attempt.reason}" for attempt in work.tried],
         ),
         *(part for region in partial.regions for part in _region(partial, charset, region)),
     ]

@@ -76,14 +76,14 @@ def read_regions(path: str, merge: PartialMerge, reply: str) -> tuple[Edits | No
 def merged(path: str, merge: PartialMerge, filling: Filling) -> tuple[Edits | None, tuple[Mismatch, ...]]:
     """Return the merged file that results from resolved regions, or their flaws."""
     numbers = range(1, len(merge.regions) + 1)
-    given = [*filling.lines, *filling.conflicts]
+    answered = [*filling.lines, *filling.conflicts]
     flaws = [*filling.flaws]
-    flaws += [f"There is no region {number}." for number in given if number not in numbers and number]
+    flaws += [f"There is no region {number}." for number in answered if number not in numbers and number]
     flaws += [
         f"Region {number} is answered twice." for number in filling.lines if number in filling.conflicts
     ]
     if 0 not in filling.conflicts:
-        flaws += [f"Region {number} is not answered." for number in numbers if number not in given]
+        flaws += [f"Region {number} is not answered." for number in numbers if number not in answered]
     flaws += [
         f"Region {number} is put into a code fence, which its sides do not have."
         for number, rows in filling.lines.items()
@@ -94,8 +94,8 @@ def merged(path: str, merge: PartialMerge, filling: Filling) -> tuple[Edits | No
     if filling.conflicts:
         number, reason = next(iter(filling.conflicts.items()))
         where = f"region {number}: " if number else ""
-        said = f"the sides can't be reconciled: {where}{reason[:MAX_QUOTE_CHARS]}"
-        raise AgentError(said, is_answer=True)
+        message = f"the sides can't be reconciled: {where}{reason[:MAX_QUOTE_CHARS]}"
+        raise AgentError(message, is_answer=True)
     try:
         content = content_of(merge, filling.lines)
     except Unwritable as error:
@@ -149,8 +149,8 @@ def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> FoundItem[Delimi
         return FoundItem(block, 1 if block.closer else len(block.body) + 2)
     if delimiters.closes(lines[i]):
         return FoundItem(lines[i].strip(), 1)
-    if said := _CONFLICT.match(lines[i]):
-        return FoundItem(_Conflict(int(said[1] or 0), said[2].strip() or "no reason is given"), 1)
+    if conflict := _CONFLICT.match(lines[i]):
+        return FoundItem(_Conflict(int(conflict[1] or 0), conflict[2].strip() or "no reason is given"), 1)
     return None
 
 

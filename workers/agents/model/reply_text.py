@@ -93,8 +93,8 @@ class ReplyAnswer(Generic[T]):
     @property
     def summary(self) -> str:
         """The text of the first `SUMMARY:` line, or nothing."""
-        found = (SUMMARY.match(part.line) for part in self.parts if part.item is None)
-        return next((each[1].strip() for each in found if each), "")
+        matches = (SUMMARY.match(part.line) for part in self.parts if part.item is None)
+        return next((match[1].strip() for match in matches if match), "")
 
 
 Reader = Callable[[Sequence[str], int], FoundItem[T] | None]
@@ -108,8 +108,8 @@ def answer_of(reply: str, read: Reader[T]) -> ReplyAnswer[T]:
     names = set[str]()
     fence, fences, mark, label, items, i = 0, 0, "", "", 0, 0
     while i < len(lines):
-        line, found = lines[i], read(lines, i)
-        before = found.before if found else line
+        line, parsed = lines[i], read(lines, i)
+        before = parsed.before if parsed else line
         if opened := _reasoning(before):
             end = _end_of_reasoning(lines, i, opened)
             if end is None:
@@ -120,15 +120,15 @@ def answer_of(reply: str, read: Reader[T]) -> ReplyAnswer[T]:
         elif (rest := _after_reasoning(before, names)) is not None:
             # It began in the prompt, or in a way that nobody knows: all before it was reasoning.
             parts, items, fence, label, lines[i] = [], 0, 0, "", rest + line[len(before) :]
-        elif found:
-            parts.append(ReplyPart(label, found.item, fence))
+        elif parsed:
+            parts.append(ReplyPart(label, parsed.item, fence))
             label, items = "", items + 1
             if items > MAX_ITEMS:
                 return ReplyAnswer(flaw=f"The reply has over {MAX_ITEMS} blocks.")
-            i += found.lines
-            if found.rest:
+            i += parsed.lines
+            if parsed.rest:
                 i -= 1
-                lines[i] = found.rest
+                lines[i] = parsed.rest
         else:
             fenced = _FENCE.match(line)
             if fenced and not fence:
@@ -151,8 +151,8 @@ def _reasoning(line: str) -> re.Match[str] | None:
         return None
     plain = _CODE.sub(lambda code: " " * len(code[0]), line).rstrip()
     starts = range(max(1, len(plain) - _MAX_TAG_CHARS), len(plain))
-    found = (_OPEN.match(plain, i) for i in starts if not plain[i - 1].isalnum())  # Promise<Draft> is none
-    return next((opened for opened in found if opened and opened.end() == len(plain)), None)
+    openings = (_OPEN.match(plain, i) for i in starts if not plain[i - 1].isalnum())  # Promise<Draft> is none
+    return next((opened for opened in openings if opened and opened.end() == len(plain)), None)
 
 
 def _end_of_reasoning(lines: Sequence[str], start: int, opened: re.Match[str]) -> tuple[int, str] | None:
@@ -177,9 +177,9 @@ def _after_reasoning(line: str, names: Collection[str]) -> str | None:
         return None
     plain = _CODE.sub(lambda code: " " * len(code[0]), line)
     closed = [
-        found
-        for found in _CLOSE.finditer(plain)
-        if not found.lastgroup or _name(found) in names or _BY_PROMPT.match(_name(found) or "think")
+        closing
+        for closing in _CLOSE.finditer(plain)
+        if not closing.lastgroup or _name(closing) in names or _BY_PROMPT.match(_name(closing) or "think")
     ]
     if not closed or any(_OPEN.match(plain, i) for i in range(closed[-1].start()) if plain[i] in "<[◁"):
         return None
@@ -228,7 +228,7 @@ def _is_talk(line: str) -> bool:
 def json_object(lines: Sequence[str], i: int) -> FoundItem[str] | None:
     """Return the JSON object that begins on a line, if one does. For `answer_of`."""
     line = lines[i]
-    for at in (found.start() for found in islice(_OBJECT.finditer(line), MAX_OBJECTS)):
+    for at in (match.start() for match in islice(_OBJECT.finditer(line), MAX_OBJECTS)):
         text = "\n".join((line[at:], *lines[i + 1 :]))
         try:
             _, end = _JSON.raw_decode(text)

@@ -77,13 +77,13 @@ def as_answer(former: EarlierWork, mark: str = "") -> str | None:
     `mark` is the id of the delimiters that were asked for. Without it, one is chosen if the texts need it.
     """
     bodies = []
-    for path, made in former.made.items():
+    for path, edited in former.made.items():
         base = former.shown[path]
-        wanted = (FileEdit(path, made.content),) if base.content != made.content else ()
+        wanted = (FileEdit(path, edited.content),) if base.content != edited.content else ()
         body = next(
             (
                 body
-                for body in _bodies(base, made, mark)
+                for body in _bodies(base, edited, mark)
                 if propose(body, {path: base.content}).files == wanted
             ),
             None,

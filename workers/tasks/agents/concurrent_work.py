@@ -39,11 +39,13 @@ async def read_concurrent_work(
     the blobs that the workspace may lack.
     """
     paths = _related_paths(steps, {edit.path for edit in edits})
-    steps = [HistoryStep(number, [one for one in changed if one.path in paths]) for number, changed in steps]
-    touched = [one for step in steps for one in step.files]
+    steps = [
+        HistoryStep(number, [file for file in changed if file.path in paths]) for number, changed in steps
+    ]
+    touched = [file for step in steps for file in step.files]
     if not touched:
         return ConcurrentWork({}, {})
-    shared = {one.path for one in touched}
+    shared = {file.path for file in touched}
     needed = [*touched, *(edit for edit in edits if edit.path in shared or edit.before is None)]
     contents = {**contents, **await _read_contents(files, workspace, needed, contents.keys())}
     histories = await asyncio.to_thread(trace_files, steps, contents)
@@ -55,9 +57,9 @@ async def read_concurrent_work(
 def _related_paths(steps: Sequence[HistoryStep], paths: set[str]) -> set[str]:
     """Add the paths that may be other names of the same files."""
     groups = [
-        {one.path for one in files if one.before is None or one.after is None}
+        {file.path for file in files if file.before is None or file.after is None}
         for _, files in steps
-        if any(one.before is None for one in files) and any(one.after is None for one in files)
+        if any(file.before is None for file in files) and any(file.after is None for file in files)
     ]
     while linked := [group for group in groups if group & paths and not group <= paths]:
         paths = paths.union(*linked)
@@ -77,13 +79,15 @@ async def _read_contents(
         for file in await files.workspaces.versions(workspace, path):
             if file.entry is not None and file.entry.blob in blobs:
                 versions[file.entry.blob] = file
-    found = await files.fill(workspace, list(versions.values()))
-    return {file.entry.blob: file.content for file in found if file.entry and file.content is not None}
+    filled = await files.fill(workspace, list(versions.values()))
+    return {file.entry.blob: file.content for file in filled if file.entry and file.content is not None}
 
 
 def notices_of(undoings: Iterable[Undoing]) -> set[Notice]:
     """Return each change that a file lacks, with the path that the file had in it."""
-    return {Notice(path=after.path, change=after.change) for one in undoings for _, after in one.changes}
+    return {
+        Notice(path=after.path, change=after.change) for undoing in undoings for _, after in undoing.changes
+    }
 
 
 def overlaps_of(undoings: Iterable[Undoing], changes: Sequence[Change], *, is_undone: bool) -> list[Overlap]:
@@ -123,9 +127,11 @@ async def record_rework(files: FileReader, task: Task, proposed: Proposed, began
     changes = await files.workspaces.changes(task.workspace, began, proposed.snapshot)
     others = {change.number for change in changes if change.task_id not in task_ids(task)}
     edits = [Changed(edit.path, edit.base, edit.result) for edit in proposed.edits]
-    made = {one.result.blob: one.content for one in proposed.edits if one.result and one.content is not None}
-    work = await read_concurrent_work(files, task.workspace, steps_of(changes), edits, made)
-    undone = (await asyncio.to_thread(work.restore, edits, lambda one: one.change in others)).undoings
+    new_contents = {
+        edit.result.blob: edit.content for edit in proposed.edits if edit.result and edit.content is not None
+    }
+    work = await read_concurrent_work(files, task.workspace, steps_of(changes), edits, new_contents)
+    undone = (await asyncio.to_thread(work.restore, edits, lambda version: version.change in others)).undoings
     return with_overlaps(
         proposed, task, began, notices_of(undone), overlaps_of(undone, changes, is_undone=True)
     )

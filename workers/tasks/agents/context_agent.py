@@ -70,7 +70,7 @@ class ContextAgent(TaskAgent):
     async def edit(self, task: Task, work: EditWork) -> Proposed | None:
         if self.jobs is not None:  # else a rule for a thousand queued tasks would have each done twice
             sent = await self.jobs.messages(task.job_id, task.task_id)
-            later = (one for one in sent if one.number > task.last_message)
+            later = (message for message in sent if message.number > task.last_message)
             work = msgspec.structs.replace(work, messages=(*work.messages, *later))
             task = msgspec.structs.replace(task, work=work)
         task = msgspec.structs.replace(task, goal=task.amended_goal)

@@ -56,8 +56,8 @@ class ContextReader:
 
     async def _as_of(self, workspace: str, path: str, change: int) -> SeenFile:
         """Read a file as it was after a change."""
-        (found,) = await self.files.fill(workspace, [await self.files.version(workspace, path, change)])
-        return found
+        (filled,) = await self.files.fill(workspace, [await self.files.version(workspace, path, change)])
+        return filled
 
     async def _read_earlier_work(self, task: Task, paths: Sequence[str]) -> EarlierWork | None:
         """Read the task's earlier proposal. Return None if it had no edits, or was erased."""

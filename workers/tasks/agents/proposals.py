@@ -75,7 +75,9 @@ def propose(context: Context, answer: Answer, result: Result, agent_id: str, sec
     """
     edits = tuple(edits_in(context, answer)) if isinstance(answer, Edits) else ()
     skipped = {"", *(edit.path for edit in edits)}
-    reads = {one.path: context.snapshot for one in (context.file, *context.others) if one.path not in skipped}
+    reads = {
+        file.path: context.snapshot for file in (context.file, *context.others) if file.path not in skipped
+    }
     return replace(
         proposal_of(context.task, answer, result, agent_id, context.snapshot, edits, reads), seconds=seconds
     )
@@ -111,7 +113,7 @@ def edits_in(context: Context, answer: Edits) -> Iterator[Edit]:
         if before.content == file.content or _repeats_landed_edit(context, file):
             continue
         for token in find_tokens(file.content or b""):
-            if not any(token in (one.content or b"") for one in shown.values()):
+            if not any(token in (file.content or b"") for file in shown.values()):
                 raise AgentError(f"{file.path} can't be taken: {HOLDS_TOKEN}", retryable=True)
         new_mode = Mode.EXECUTABLE if file.path in scripts else Mode.FILE
         mode = before.entry.mode if before.entry is not None else new_mode
@@ -124,9 +126,11 @@ def _moved_scripts(shown: Mapping[str, SeenFile], files: Sequence[FileEdit]) -> 
 
     If a script has changed too much for git's detection of renames, its name or its `#!` line counts.
     """
-    deleted = {one.path: entry for one in files if one.content is None and (entry := shown[one.path].entry)}
+    deleted = {
+        file.path: entry for file in files if file.content is None and (entry := shown[file.path].entry)
+    }
     created = {
-        one.path: one.content for one in files if one.content is not None and not shown[one.path].entry
+        file.path: file.content for file in files if file.content is not None and not shown[file.path].entry
     }
     scripts = {path for path, entry in deleted.items() if entry.mode is Mode.EXECUTABLE}
     if not scripts or not created:
@@ -149,5 +153,5 @@ def _repeats_landed_edit(context: Context, file: FileEdit) -> bool:
     former, path = context.former, file.path
     if former is None or not former.has_landed or path not in former.made:
         return False
-    now = next(one.content for one in (context.file, *context.others) if one.path == path)
+    now = next(file.content for file in (context.file, *context.others) if file.path == path)
     return is_repeated((former.shown[path].content, former.made[path].content), (now, file.content))

@@ -72,8 +72,8 @@ class CommandOutputs:
 
 async def read_output(records: Records, task_id: str, round_: int) -> str:
     """Return the output of a round; empty if it has run no command, has not ended, or has expired."""
-    found = [await records.draft(_output_id(task_id, round_, is_gate=is_gate)) for is_gate in (False, True)]
-    return "".join(stored.output for stored in found if stored is not None)
+    drafts = [await records.draft(_output_id(task_id, round_, is_gate=is_gate)) for is_gate in (False, True)]
+    return "".join(stored.output for stored in drafts if stored is not None)
 
 
 def _output_id(task_id: str, round_: int, *, is_gate: bool) -> str:

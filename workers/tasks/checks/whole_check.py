@@ -77,29 +77,31 @@ def cannot_start(command: str, outcome: CommandOutcome) -> bool:
 def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome:
     """Return the outcome of a check from those of its commands. One of them must write the `report`."""
     outcomes = ended.values()
-    if unstarted := [one for one in outcomes if one.failed_prerequisite is not None]:
+    if unstarted := [outcome for outcome in outcomes if outcome.failed_prerequisite is not None]:
         return unstarted[0]
-    failed = {name: one for name, one in ended.items() if one.exit_code}
+    failed = {name: outcome for name, outcome in ended.items() if outcome.exit_code}
     shown = failed or ended
     last = list(shown.values())[-1]
-    sections = (f"[{name} {'failed' if failed else 'passed'}]\n{one.output}" for name, one in shown.items())
+    sections = (
+        f"[{name} {'failed' if failed else 'passed'}]\n{outcome.output}" for name, outcome in shown.items()
+    )
     whole = replace(
         last,
-        status=CheckOutcome.TIMED_OUT if any(one.timed_out for one in outcomes) else last.status,
+        status=CheckOutcome.TIMED_OUT if any(outcome.timed_out for outcome in outcomes) else last.status,
         output=end_of("\n\n".join(sections)),
-        tests_passed=last.tests_passed if failed else sum(one.tests_passed for one in outcomes),
-        seconds=max(one.seconds for one in outcomes),
-        is_remembered=all(one.is_remembered for one in outcomes),
-        has_older_pass=any(one.has_older_pass for one in outcomes),
-        is_fresh=all(one.is_fresh for one in outcomes),
-        has_prepared=any(one.has_prepared for one in outcomes),
-        earlier_failure="" if failed else max(one.earlier_failure for one in outcomes),
+        tests_passed=last.tests_passed if failed else sum(outcome.tests_passed for outcome in outcomes),
+        seconds=max(outcome.seconds for outcome in outcomes),
+        is_remembered=all(outcome.is_remembered for outcome in outcomes),
+        has_older_pass=any(outcome.has_older_pass for outcome in outcomes),
+        is_fresh=all(outcome.is_fresh for outcome in outcomes),
+        has_prepared=any(outcome.has_prepared for outcome in outcomes),
+        earlier_failure="" if failed else max(outcome.earlier_failure for outcome in outcomes),
         junit=None,
     )
     if not report or whole.timed_out:
         return whole
-    reports = [one.junit for one in outcomes if one.junit is not None]
-    if problem := next((one.problem for one in reports if one.problem), ""):
+    reports = [outcome.junit for outcome in outcomes if outcome.junit is not None]
+    if problem := next((junit_report.problem for junit_report in reports if junit_report.problem), ""):
         return replace(whole, junit=JunitReport(problem=problem))
     if reports:
         junit = combine([*reports, _failures_without_tests(failed)])
@@ -111,5 +113,5 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
 
 def _failures_without_tests(failed: Mapping[str, CommandOutcome]) -> JunitReport:
     """List each failed command that names no failed test. Otherwise a red head would excuse it."""
-    names = (name for name, one in failed.items() if not (one.junit and one.junit.failed))
+    names = (name for name, outcome in failed.items() if not (outcome.junit and outcome.junit.failed))
     return JunitReport(failed=frozenset(ReportedTest.of_command(name) for name in names))

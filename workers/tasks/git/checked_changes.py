@@ -33,7 +33,9 @@ def commit_of(repo: pygit2.Repository, lineage: Lineage, tip: str, number: int) 
     """Return the commit on a branch whose files are exactly those of a snapshot; empty if there is none."""
     if number == 0:
         return lineage.base
-    own = (str(one.id) for one in walk(repo, tip, [lineage.base]) if lineage.number_of(one) == number)
+    own = (
+        str(commit.id) for commit in walk(repo, tip, [lineage.base]) if lineage.number_of(commit) == number
+    )
     commit = next(own, "") if number > lineage.rewritten else ""
     # Commits go on top of a person's rewrite of the branch, even if that was taken in later.
     later = (change.commit for change in lineage.after(number) if change.taken_from)

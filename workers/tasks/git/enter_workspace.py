@@ -199,8 +199,8 @@ def _check_new_branch(source: Source, workspace: str, base: Base) -> None:
         ) from used
     tip = branch_tip(source, base.branch)
     # Commits of a workspace of this name may be those of a job that has just opened it.
-    found = of_commit(source.repo[tip].peel(pygit2.Commit)) if tip else None
-    if found is not None and found.workspace != workspace:
+    trailers = of_commit(source.repo[tip].peel(pygit2.Commit)) if tip else None
+    if trailers is not None and trailers.workspace != workspace:
         _check_unused(source, base.branch, tip, Lineage(workspace, base.commit, ()))
 
 
@@ -213,9 +213,9 @@ def _check_unused(source: Source, branch: str, tip: str | None, lineage: Lineage
     if tip is None or contains(source.repo, lineage.base, tip):
         return
     commit = source.repo[tip].peel(pygit2.Commit)
-    found = of_commit(commit)
-    if found is None or lineage.number_of(commit):
+    trailers = of_commit(commit)
+    if trailers is None or lineage.number_of(commit):
         return
-    which = "another" if found.workspace != lineage.workspace else "a forgotten"
-    reason = f"{branch!a} holds the changes of {which} workspace {found.workspace!a}"
+    which = "another" if trailers.workspace != lineage.workspace else "a forgotten"
+    reason = f"{branch!a} holds the changes of {which} workspace {trailers.workspace!a}"
     raise BadInput("branch", reason, "Choose another branch, or delete this one")

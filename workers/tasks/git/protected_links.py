@@ -14,7 +14,7 @@ def linked_globs(protect: Sequence[str], links: Mapping[str, str]) -> tuple[str,
 
     `links` maps each symbolic link of the repository to its target.
     """
-    found, passed, latest = dict[str, None](), dict[str, None](), protect
+    targets, passed, latest = dict[str, None](), dict[str, None](), protect
     for _ in range(MAX_HOPS):
         reached = []
         for link, target in links.items():
@@ -28,7 +28,7 @@ def linked_globs(protect: Sequence[str], links: Mapping[str, str]) -> tuple[str,
                     passed[literal_glob(link)] = None
                     below = glob.strip("/").split("/")[link.count("/") + 1 :]
                     reached.append("/".join((literal_glob(path), *below)))
-        if not (latest := [glob for glob in dict.fromkeys(reached) if glob not in found]):
+        if not (latest := [glob for glob in dict.fromkeys(reached) if glob not in targets]):
             break
-        found |= dict.fromkeys(latest)
-    return tuple(found | passed)
+        targets |= dict.fromkeys(latest)
+    return tuple(targets | passed)

@@ -73,10 +73,12 @@ async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
         if changes:
             taken = [change.commit for change in changes if change.commit]
             await asyncio.to_thread(restore, source, [view.base.commit, *taken], access.cache)
-    except BadInput as bad:
+    except BadInput as error:
         if not changes:
             raise
-        raise BadInput(bad.field, bad.reason, f"{bad.remedy}. {how_to_get(view.name, changes)}") from bad
+        raise BadInput(
+            error.field, error.reason, f"{error.remedy}. {how_to_get(view.name, changes)}"
+        ) from error
     return source
 
 

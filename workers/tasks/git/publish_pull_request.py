@@ -121,10 +121,10 @@ class _Update:
 
         own = [await wait_for(look, _PROJECTION_SECONDS)] if task.job_id else []
         others = [await self._jobs.job(job_id) for job_id in job_ids if job_id != task.job_id]
-        found = [*sorted(filter(None, others), key=lambda job: job.submitted_at), *filter(None, own)]
-        if None in own or not found:
+        jobs = [*sorted(filter(None, others), key=lambda job: job.submitted_at), *filter(None, own)]
+        if None in own or not jobs:
             raise Unavailable("projection", "the projection lacks the job", "See `convoy doctor`")
-        return found
+        return jobs
 
     async def _open(self, remote: PullRequestRemote, forge: Forge, report: WorkspaceReport) -> None:
         assert remote.head is not None, "a forge has the repository of the branch"
@@ -136,9 +136,9 @@ class _Update:
             )
         except (BadInput, Unavailable):
             # Another job was faster, or only the reply was lost.
-            if (found := await remote.find(self._view)) is None:
+            if (existing := await remote.find(self._view)) is None:
                 raise
-            await self._edit(forge, found, report)
+            await self._edit(forge, existing, report)
             return
         note = "the job has not succeeded, but the forge has made no draft" * (
             report.is_draft > pull.is_draft
@@ -162,8 +162,8 @@ class _Update:
         if is_new and pull.is_draft != report.is_draft:
             try:
                 await forge.set_draft(pull, is_draft=report.is_draft)
-            except BadInput as bad:  # not every repository can have drafts
+            except BadInput as error:  # not every repository can have drafts
                 notes.append(
-                    f"it was not marked as {'a draft' if report.is_draft else 'ready'}: {bad.reason}"
+                    f"it was not marked as {'a draft' if report.is_draft else 'ready'}: {error.reason}"
                 )
         self.link = replace(self.link, is_draft=report.is_draft, note="; ".join(notes))

@@ -110,9 +110,9 @@ class PullRequestRemote:
         if (link := link_of(view)).number and link.repository == self.repository:
             return await self.forge.pull_request(link.number)
         signature = await self.signature(view)
-        found = await self.forge.pull_requests_of(self.head, view.base.branch)
-        pending = (pull for pull in found if pull.state is PullRequestState.OPEN)
-        return next(pending, None) or next((pull for pull in found if signature in pull.body), None)
+        pulls = await self.forge.pull_requests_of(self.head, view.base.branch)
+        pending = (pull for pull in pulls if pull.state is PullRequestState.OPEN)
+        return next(pending, None) or next((pull for pull in pulls if signature in pull.body), None)
 
     async def why_over(self, view: WorkspaceView) -> str:
         """Return why a workspace can take no more work; empty if it can."""

@@ -54,9 +54,9 @@ async def take_in_branch(
     if known is None or not known.change or contains(source.repo, tip, known.commit):
         return await access.take_in(source, lineage, tip, view.base.branch)
     await asyncio.to_thread(_check_not_reset, source, view, known, tip)
-    found = await asyncio.to_thread(_rewritten_files, source.repo, lineage, known, tip)
+    rewritten = await asyncio.to_thread(_rewritten_files, source.repo, lineage, known, tip)
     task_id = ids.derived("rewrite", view.name, known.commit, known.change, tip)
-    if reason := await access.propose_commit(source, lineage, task_id, found, tip, view.base.branch):
+    if reason := await access.propose_commit(source, lineage, task_id, rewritten, tip, view.base.branch):
         return reason
     await _adopt(access, task, known, tip)
     return ""

@@ -93,8 +93,12 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     if view is None:
         raise BadInput("workspace", f"{task.workspace!a} is not open", "Name the workspace of the job")
     changes = await access.workspaces.changes(task.workspace)
-    own = [one for one in changes if (one.task_id in work.tasks if work.tasks else one.job_id == work.job_id)]
-    changed = dict.fromkeys(path for one in own for path, _, _ in one.files)
+    own = [
+        change
+        for change in changes
+        if (change.task_id in work.tasks if work.tasks else change.job_id == work.job_id)
+    ]
+    changed = dict.fromkeys(path for change in own for path, _, _ in change.files)
     paths = [path for path in changed if not work.paths or path in work.paths]
     now = await access.workspaces.snapshot(task.workspace, paths, max(task.after, view.changes))
     edits: list[Edit] = []
@@ -103,8 +107,8 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
         versions = await access.workspaces.versions(task.workspace, path)
         known = await read_contents(access.workspaces, task.workspace, versions, view.base, access.cache)
         file = now.files[path]
-        steps = own_steps(known, {one.number for one in own})
-        current = next(one for one in reversed(known) if one.entry == file.entry)
+        steps = own_steps(known, {change.number for change in own})
+        current = next(version for version in reversed(known) if version.entry == file.entry)
         without = await asyncio.to_thread(reverted, Version(file.entry, current.content), steps)
         if without is None:
             stayed.append(path)

@@ -98,11 +98,11 @@ class WorkspaceAccess:
         """
         heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
         heads += await self._taken_without_change(source, lineage, tip, heads)
-        found = await asyncio.to_thread(incoming, source.repo, tip, heads)
-        if found is None:
+        differences = await asyncio.to_thread(incoming, source.repo, tip, heads)
+        if differences is None:
             return ""
         task_id = _take_in_id(lineage, tip)
-        return await self.propose_commit(source, lineage, task_id, found, tip, origin, held=heads[0])
+        return await self.propose_commit(source, lineage, task_id, differences, tip, origin, held=heads[0])
 
     async def _taken_without_change(
         self, source: Source, lineage: Lineage, tip: str, heads: Sequence[str]
@@ -187,9 +187,9 @@ def _take_in_id(lineage: Lineage, commit: str) -> str:
 
 
 def _author_and_subject(repo: pygit2.Repository, commit: str) -> tuple[str, str]:
-    found = repo[commit].peel(pygit2.Commit)
-    name = found.author.raw_name.decode("utf-8", "replace")
-    subject = text_of(found).partition("\n")[0]
+    git_commit = repo[commit].peel(pygit2.Commit)
+    name = git_commit.author.raw_name.decode("utf-8", "replace")
+    subject = text_of(git_commit).partition("\n")[0]
     return one_line(name, 100), one_line(subject, 200)
 
 

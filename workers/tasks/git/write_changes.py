@@ -96,11 +96,11 @@ async def _write_batch(
                 reason = f"commit {change.commit[:12]}, which change {change.number} has taken in, is gone"
                 remedy = f"Push it again, to any branch. {how_to_get(lineage.workspace, changes)}"
                 raise Unavailable("git repository", reason, remedy)
-            found = incoming(source.repo, change.commit, heads) if change.commit else None
-            if found is None:
+            differences = incoming(source.repo, change.commit, heads) if change.commit else None
+            if differences is None:
                 landed.append(Landed(change, contents[change.number]))
                 continue
-            unlisted = {path: sides for path, sides in found.items() if not is_normal(path)}
+            unlisted = {path: sides for path, sides in differences.items() if not is_normal(path)}
             landed.append(Landed(change, contents[change.number], change.commit, unlisted))
             heads.append(change.commit)
         identity = read_identity(access.identity, source)

@@ -131,14 +131,18 @@ class MergeTasks(Executor):
             files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
             done.append(MergedFile(clash.path, content, clash.sides))
             usages.append(answer.usage)
-        usage = total([one for one in usages if one is not None])
+        usage = total([part for part in usages if part is not None])
         return MergedTree(files, tuple(done), ()), usage
 
 
 def intents_of(changes: Sequence[Change], path: str) -> tuple[Intent, ...]:
     """Return the intents of a file's latest changes."""
-    found = [Intent(one.role, one.summary) for one in changes if any(file.path == path for file in one.files)]
-    return tuple(found[-MAX_INTENTS:])
+    intents = [
+        Intent(change.role, change.summary)
+        for change in changes
+        if any(file.path == path for file in change.files)
+    ]
+    return tuple(intents[-MAX_INTENTS:])
 
 
 def merge_context(
@@ -166,7 +170,7 @@ def merged_edits(
     proposed: Proposed, now: Snapshot, merged: MergedTree, known: Mapping[str, bytes]
 ) -> tuple[Edit, ...]:
     """Return the merged tree as edits of the newest snapshot. `known` are contents by blob id."""
-    given = {edit.path: edit for edit in proposed.edits}
+    edits_by_path = {edit.path: edit for edit in proposed.edits}
     contents = {**known, **{blob_id(file.content): file.content for file in merged.merged}}
     contents |= {
         edit.result.blob: edit.content for edit in proposed.edits if edit.result and edit.content is not None
@@ -184,7 +188,7 @@ def merged_edits(
                 result=result,
                 found_at=file.offset,
                 content=None if same or result is None else contents.get(result.blob),
-                strategies=given[path].strategies if path in given else (),
+                strategies=edits_by_path[path].strategies if path in edits_by_path else (),
             )
         )
     return tuple(edits)
@@ -193,7 +197,9 @@ def merged_edits(
 def _check(merged: Sequence[MergedFile]) -> None:
     """Refuse a merge that is clean and broken, or too large."""
     against = [
-        f"{file.path}: {one}" for file in merged for one in objections(file.path, file.content, file.sides)
+        f"{file.path}: {objection}"
+        for file in merged
+        for objection in objections(file.path, file.content, file.sides)
     ]
     against += [
         f"{file.path}: it has {len(file.content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}"

@@ -58,21 +58,21 @@ async def _contents(
         if edit.result is not None and edit.content is not None
     }
     before = [SeenFile(edit.path, edit.base, offset=edit.found_at) for edit in proposed.edits]
-    made = [SeenFile(edit.path, edit.result) for edit in proposed.edits]
+    edited = [SeenFile(edit.path, edit.result) for edit in proposed.edits]
     wanted = {
         file.entry.blob: file
-        for file in (*made, *before, *others)
+        for file in (*edited, *before, *others)
         if file.entry is not None and file.entry.blob in blobs and file.entry.blob not in held
     }
-    found = await files.fill(workspace, list(wanted.values()))
-    held |= {file.entry.blob: file.content for file in found if file.entry and file.content is not None}
+    filled = await files.fill(workspace, list(wanted.values()))
+    held |= {file.entry.blob: file.content for file in filled if file.entry and file.content is not None}
     return {blob: content for blob, content in held.items() if blob in blobs}
 
 
 async def _version(files: FileReader, workspace: str, path: str, entry: Entry) -> SeenFile:
     """Return an earlier version of a file, with the place of its content."""
     versions = await files.workspaces.versions(workspace, path)
-    return next((one for one in reversed(versions) if one.entry == entry), SeenFile(path, entry))
+    return next((version for version in reversed(versions) if version.entry == entry), SeenFile(path, entry))
 
 
 def possible_renames(

@@ -116,19 +116,21 @@ class Mapper:
 
     async def _outlines(self, workspace: str, files: Sequence[SeenFile]) -> Mapping[str, Outline]:
         """Return the outline of each file. It is empty for files that are not Python."""
-        found: dict[str, Outline] = {file.path: Outline() for file in sorted(files, key=lambda one: one.path)}
+        by_path: dict[str, Outline] = {
+            file.path: Outline() for file in sorted(files, key=lambda file: file.path)
+        }
         wanted: list[SeenFile] = []
         for file in files:
             if file.entry is None or not file.path.endswith(SUFFIXES):
                 continue
             if (known := self._known.get(file.entry.blob)) is not None:
-                found[file.path] = known
+                by_path[file.path] = known
             else:
                 wanted.append(file)
         for start in range(0, len(wanted), AT_ONCE):
             read = await self._workspaces.contents(workspace, wanted[start : start + AT_ONCE])
-            found |= await asyncio.to_thread(self._look_into, read)
-        return found
+            by_path |= await asyncio.to_thread(self._look_into, read)
+        return by_path
 
     def _look_into(self, files: Sequence[SeenFile]) -> Mapping[str, Outline]:
         """Outlines of contents. What is only in git is on the map by its path alone."""

@@ -80,7 +80,7 @@ class Outline(msgspec.Struct, frozen=True):
     @property
     def size(self) -> int:
         """The approximate memory use, in bytes."""
-        return 200 + sum(250 + len(each.text) for each in self.definitions) + 120 * len(self.uses)
+        return 200 + sum(250 + len(definition.text) for definition in self.definitions) + 120 * len(self.uses)
 
 
 class Outliner:
@@ -107,13 +107,13 @@ def _definitions(root: Node) -> Iterator[Definition]:
         node, within, depth = stack.pop()
         decorated = node.type == "decorated_definition"
         inner = node.child_by_field_name("definition") if decorated else node
-        found = _definition(node, inner, within, depth) if inner is not None else None
-        if found is not None:
-            yield found
+        definition = _definition(node, inner, within, depth) if inner is not None else None
+        if definition is not None:
+            yield definition
             count += 1
         if inner is None or inner.type in ("function_definition", "expression_statement"):
             continue
-        if inner.type == "class_definition" and found is not None:
+        if inner.type == "class_definition" and definition is not None:
             if depth >= MAX_DEPTH:
                 continue
             within, depth = count - 1, depth + 1
@@ -153,8 +153,8 @@ def _listed(node: Node) -> str:
 
 
 def _part(node: Node, field: str) -> str:
-    found = node.child_by_field_name(field)
-    return _line(found) if found is not None else ""
+    child = node.child_by_field_name(field)
+    return _line(child) if child is not None else ""
 
 
 def _constant(statement: Node, within: int, depth: int) -> Definition | None:

@@ -73,13 +73,13 @@ def rank(outlines: Mapping[str, Outline], own: Iterable[str], goal: str) -> list
     edges = [_edges(number, outlines[path], definers, named) for number, path in enumerate(paths)]
     near = _walk([_summed(some) for some in edges], seeds)
     shares = _shares(edges, near, seeds, definers, named)
-    found = [
-        (-shares.get((place, each.name), 0.0), -near[place], path, number, each)
+    scored = [
+        (-shares.get((place, definition.name), 0.0), -near[place], path, number, definition)
         for place, path in enumerate(paths)
-        for number, each in enumerate(outlines[path].definitions)
+        for number, definition in enumerate(outlines[path].definitions)
     ]
-    found.sort(key=lambda item: item[:4])
-    return [Ranked(path, number, each) for _, _, path, number, each in found]
+    scored.sort(key=lambda item: item[:4])
+    return [Ranked(path, number, definition) for _, _, path, number, definition in scored]
 
 
 _Edge = tuple[int, str, float]
@@ -88,11 +88,11 @@ _Edge = tuple[int, str, float]
 
 def _definers(paths: Sequence[str], outlines: Mapping[str, Outline]) -> Mapping[str, Sequence[int]]:
     """Return the files that define each name, by their numbers."""
-    found: dict[str, dict[int, None]] = {}
+    definers: dict[str, dict[int, None]] = {}
     for number, path in enumerate(paths):
-        for each in outlines[path].definitions:
-            found.setdefault(each.name, {})[number] = None
-    return {name: tuple(files) for name, files in found.items() if len(files) <= MAX_DEFINERS}
+        for definition in outlines[path].definitions:
+            definers.setdefault(definition.name, {})[number] = None
+    return {name: tuple(files) for name, files in definers.items() if len(files) <= MAX_DEFINERS}
 
 
 def _seeds(
@@ -120,14 +120,14 @@ def _edges(
     number: int, outline: Outline, definers: Mapping[str, Sequence[int]], named: frozenset[str]
 ) -> list[_Edge]:
     """Return a file's uses of other files. Uses of its own definitions are ignored."""
-    found: list[_Edge] = []
+    edges: list[_Edge] = []
     for name, count in outline.uses.items():
         files = definers.get(name, ())
         if not files or number in files:
             continue
         weight = math.sqrt(count) * _weight(name, named) / len(files)
-        found += [(file, name, weight) for file in files]
-    return found
+        edges += [(file, name, weight) for file in files]
+    return edges
 
 
 def _weight(name: str, named: frozenset[str]) -> float:

@@ -73,11 +73,11 @@ def budget(options: Mapping[str, str]) -> int:
 
 def distance(path: str, origin: str) -> int:
     """Directories to go up and down from one file to another."""
-    one, other = path.split("/")[:-1], origin.split("/")[:-1]
+    folders, other = path.split("/")[:-1], origin.split("/")[:-1]
     common = 0
-    while common < min(len(one), len(other)) and one[common] == other[common]:
+    while common < min(len(folders), len(other)) and folders[common] == other[common]:
         common += 1
-    return len(one) + len(other) - 2 * common
+    return len(folders) + len(other) - 2 * common
 
 
 def nearest(paths: Iterable[str], origin: str) -> list[str]:
@@ -102,17 +102,17 @@ def make(
     ranked = rank(outlines, (path, *own), goal)
     kept, used = list[Line](), 0
     seen: set[tuple[str, int]] = set()
-    for each in ranked:
+    for item in ranked:
         if used > limit:
             break
-        if each.path == path:
+        if item.path == path:
             continue
-        for number in _chain(outlines[each.path].definitions, each.number):
-            if (each.path, number) not in seen:
-                seen.add((each.path, number))
-                found = outlines[each.path].definitions[number]
-                kept.append(Line(each.path, found.line, found.text))
-                used += _bytes(found.text)
+        for number in _chain(outlines[item.path].definitions, item.number):
+            if (item.path, number) not in seen:
+                seen.add((item.path, number))
+                definition = outlines[item.path].definitions[number]
+                kept.append(Line(item.path, definition.line, definition.text))
+                used += _bytes(definition.text)
     others = [other for other in nearest(outlines, path) if other != path]
     return RepoMap(
         tokens=size,
@@ -125,11 +125,11 @@ def make(
 
 def _chain(definitions: Sequence[Definition], number: int) -> list[int]:
     """Return the classes that a definition is in, the outermost first, and itself."""
-    found: list[int] = []
+    numbers: list[int] = []
     while number >= 0:
-        found.append(number)
+        numbers.append(number)
         number = definitions[number].within
-    return found[::-1]
+    return numbers[::-1]
 
 
 def show(whole: RepoMap, limit: int, in_full: Collection[str]) -> MapExcerpt:

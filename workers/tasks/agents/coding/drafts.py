@@ -114,14 +114,14 @@ async def _store_within(store: Callable[[], Awaitable[None]], task_id: str, seco
 
 async def collect_unfinished(checkout: Checkout) -> tuple[Collected, tuple[LeftOut, ...]]:
     """Return the edits of an agent that has failed, and patches of those that can't be proposed."""
-    made = await checkout.collect(MAX_DRAFT_BYTES)
-    room = MAX_DRAFT_BYTES - sum(len(edit.content or b"") for edit in made.edits)
-    left_out = await asyncio.to_thread(tuple, left_out_patches(checkout, made.left_out, room))
+    collected = await checkout.collect(MAX_DRAFT_BYTES)
+    room = MAX_DRAFT_BYTES - sum(len(edit.content or b"") for edit in collected.edits)
+    left_out = await asyncio.to_thread(tuple, left_out_patches(checkout, collected.left_out, room))
     room -= sum(len(file.patch) for file in left_out)
-    for file in await asyncio.to_thread(find_side_work, checkout, made.edits):
+    for file in await asyncio.to_thread(find_side_work, checkout, collected.edits):
         room -= len(file.patch)
         left_out += (file if room >= 0 else msgspec.structs.replace(file, patch=b""),)
-    return made, left_out
+    return collected, left_out
 
 
 def left_out_patches(checkout: Checkout, reasons: Mapping[str, str], room: int) -> Iterator[LeftOut]:
@@ -140,14 +140,14 @@ def stored_name(checkout: Checkout, path: str) -> str:
 
 def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> bytes:
     """Return the edit of one file; empty if it is too large, or git can't express it."""
-    about, after = _stat(directory, path), None
-    if about is not None:
-        after = directory.read(path, about.st_size) if about.st_size <= room else None
+    status, after = _stat(directory, path), None
+    if status is not None:
+        after = directory.read(path, status.st_size) if status.st_size <= room else None
         if after is None or checkout.secrets.obstacle(path, after):
             return b""
     before = checkout.content_of(path)
     old = {} if before is None else {path: checkout.tree.files.get(path, Entry(blob=blob_id(before)))}
-    new = {} if about is None or after is None else {path: Entry(blob=blob_id(after), mode=mode_of(about))}
+    new = {} if status is None or after is None else {path: Entry(blob=blob_id(after), mode=mode_of(status))}
     with object_store() as store:
         store.add(before or b"")
         store.add(after or b"")
@@ -162,7 +162,7 @@ def _stat(directory: Directory, path: str) -> os.stat_result | None:
     parent, _, name = path.rpartition("/")
     try:
         with directory.folder(parent) as folder:
-            about = os.stat(name, dir_fd=folder, follow_symlinks=False)
+            status = os.stat(name, dir_fd=folder, follow_symlinks=False)
     except OSError:
         return None
-    return None if stat.S_ISDIR(about.st_mode) else about
+    return None if stat.S_ISDIR(status.st_mode) else status

@@ -133,7 +133,7 @@ class EditRound:
         self._knows_red_head = False
         self._weakening = WeakeningNotes(run)
         self._unseen = UnseenFiles(run.checkout)
-        follow_ups = (one.text for one in reversed(self.task.messages) if one.is_follow_up)
+        follow_ups = (message.text for message in reversed(self.task.messages) if message.is_follow_up)
         self._goal = next(follow_ups, self.task.goal)
         """The commit message if the agent commits nothing."""
         self._may_ask = work.questions < MAX_QUESTIONS
@@ -161,15 +161,15 @@ class EditRound:
         else:
             message = await self._resume(draft)
         message = "\n\n".join(filter(None, (message, await self._red_head_message())))
-        made: Reconciled | Asked = await self.run.complete(
+        outcome: Reconciled | Asked = await self.run.complete(
             description, self._judge, message, self._follow_workspace
         )
-        if isinstance(made, Asked):  # the edits are unfinished, so they are stored only as a draft
+        if isinstance(outcome, Asked):  # the edits are unfinished, so they are stored only as a draft
             nothing = Edits((), "", self.run.usage)
-            return proposal_of(self.task, nothing, made, self.tools.agent_id, self.checkout.snapshot)
+            return proposal_of(self.task, nothing, outcome, self.tools.agent_id, self.checkout.snapshot)
         # If this failed, the agent's finished work would be done and paid for again.
         self._proposed = await retry_while_unavailable(
-            partial(self._propose, made), READ_SECONDS, f"proposing the work of task {self.task.task_id}"
+            partial(self._propose, outcome), READ_SECONDS, f"proposing the work of task {self.task.task_id}"
         )
         return self._proposed
 
@@ -212,19 +212,19 @@ class EditRound:
     async def _apply_hooks(
         self, hooks: AgentHooks, reconciled: Reconciled
     ) -> tuple[Reconciled, Objection | None]:
-        made, changed, refusal = await hooks.apply(self.checkout, reconciled.made)
+        collected, changed, refusal = await hooks.apply(self.checkout, reconciled.made)
         if changed:
-            again = partial(self.others.reconcile_again, reconciled, made, changed)
+            again = partial(self.others.reconcile_again, reconciled, collected, changed)
             reconciled = await retry_while_unavailable(again, READ_SECONDS, "reading the workspace's changes")
         return reconciled, refusal or (undoes_others(reconciled.questions) if reconciled.questions else None)
 
     async def _find_fault(self, ended: Ended, reconciled: Reconciled) -> Objection | None:
-        made = reconciled.made
+        collected = reconciled.made
         if reconciled.questions:
             return undoes_others(reconciled.questions)
-        if reconciled.restored and not made.edits:  # all of its work was to undo that of others
+        if reconciled.restored and not collected.edits:  # all of its work was to undo that of others
             return undoes_others(reconciled.restored)
-        return await asyncio.to_thread(judge_edits, self.task, self._work, ended, self.checkout, made)
+        return await asyncio.to_thread(judge_edits, self.task, self._work, ended, self.checkout, collected)
 
     async def _follow_workspace(self, made: Collected) -> str:
         """Update the running agent's checkout. Return a message if files that it knows have changed."""
@@ -254,8 +254,8 @@ class EditRound:
         changes = await self.tools.workspaces.changes(self.task.workspace, snapshot, self.checkout.snapshot)
         return messages.landed_message(
             [
-                ((one.summary or one.role)[:MAX_QUOTE_CHARS], [file.path for file in one.files])
-                for one in changes
+                ((change.summary or change.role)[:MAX_QUOTE_CHARS], [file.path for file in change.files])
+                for change in changes
             ]
         )
 
@@ -307,7 +307,7 @@ class EditRound:
         since, until = min(known.values(), default=draft.snapshot), self.checkout.snapshot
         changes = await self.tools.workspaces.changes(self.task.workspace, since, until)
         self.others.resume(stored, draft, has_landed=has_landed(stored.proposal, changes))
-        made = {(edit.path, edit.result) for edit in draft.edits}
+        drafted = {(edit.path, edit.result) for edit in draft.edits}
         own = task_ids(self.task)
         inbox = self.run.inbox
         if isinstance(draft.result, Worked):
@@ -315,37 +315,39 @@ class EditRound:
             if draft.edits and not inbox.unread:
                 self.run.answer = draft.result.summary
         has_commit = any(change.task_id in own for change in changes)
-        if not (has_commit or any(one.is_follow_up for one in inbox.unread)):
+        if not (has_commit or any(message.is_follow_up for message in inbox.unread)):
             self._earlier_message = draft.message
             self._weakening.continue_draft(draft)
         elif inbox.unread:  # the goal is the subject of a commit already
             self._goal = inbox.unread[0].text
         for change in changes:
             if change.task_id in own:  # it has not seen what its edits were merged with
-                same = [path for path, _, after in change.files if (path, after) in made]
+                same = [path for path, _, after in change.files if (path, after) in drafted]
                 known |= {path: max(change.number, known[path]) for path in same}
         self.checkout.recall_reads(known)
-        return changed_since(known, [one for one in changes if one.task_id not in own])
+        return changed_since(known, [change for change in changes if change.task_id not in own])
 
     async def _propose(self, reconciled: Reconciled) -> Proposed:
-        made = reconciled.made
+        collected = reconciled.made
         own = await asyncio.to_thread(own_commit_messages, self.checkout.path)
         message = commit_message(self._goal, own, self._earlier_message)
-        reply = self.run.answer or ("" if made.edits else self.run.summary)
+        reply = self.run.answer or ("" if collected.edits else self.run.summary)
         to_reviewers = (self.run.summary or self.run.answer) if self._work.feedback else ""
         result = Worked(summary=reply, delivered=self.run.inbox.delivered, reply=to_reviewers)
-        result = await asyncio.to_thread(self._unseen.add_to, result, made)
+        result = await asyncio.to_thread(self._unseen.add_to, result, collected)
         answer = Edits((), title_of(message), self.run.usage, message, reply)
-        edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in made.edits]
+        edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in collected.edits]
         proposed = proposal_of(
-            self.task, answer, result, self.tools.agent_id, made.snapshot, edits, made.reads
+            self.task, answer, result, self.tools.agent_id, collected.snapshot, edits, collected.reads
         )
-        proposed = await self._weakening.add_to(proposed, made.edits, self._check.commands.setup)
+        proposed = await self._weakening.add_to(proposed, collected.edits, self._check.commands.setup)
         return self.others.record(proposed, reconciled)
 
     async def _offset_of_base(self, change: FileChange) -> int:
         versions = await self.tools.workspaces.versions(self.task.workspace, change.path)
-        return next((one.offset for one in reversed(versions) if one.entry == change.before), IN_GIT)
+        return next(
+            (version.offset for version in reversed(versions) if version.entry == change.before), IN_GIT
+        )
 
     async def _reconcile_draft(self, made: Collected) -> Reconciled:
         try:
@@ -363,8 +365,8 @@ class EditRound:
         session = await asyncio.to_thread(self.run.read_session, self.others.known)
         proposed, left_out, objection = self._proposed, tuple[LeftOut, ...](), self._objection
         if proposed is None:
-            made, left_out = await collect_unfinished(self.checkout)
-            reconciled = await self._reconcile_draft(made)
+            collected, left_out = await collect_unfinished(self.checkout)
+            reconciled = await self._reconcile_draft(collected)
             proposed = await self._propose(reconciled)
             if reconciled.questions:
                 objection = f"{objection}\n\n{reconciled.notice}".strip()
@@ -399,4 +401,4 @@ def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> Mappin
         for path, _, _ in change.files:
             if change.number > known.get(path, change.number):
                 purposes.setdefault(path, []).append(purpose)
-    return {path: "; ".join(found[-MAX_PURPOSES:]) for path, found in purposes.items()}
+    return {path: "; ".join(texts[-MAX_PURPOSES:]) for path, texts in purposes.items()}

@@ -52,7 +52,7 @@ class Reconciled:
     @property
     def questions(self) -> list[Undoing]:
         """The files about which the agent has to decide."""
-        return [one for one in self.restored if one.question]
+        return [undoing for undoing in self.restored if undoing.question]
 
 
 class OthersWork:
@@ -81,7 +81,7 @@ class OthersWork:
         if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
             self.known = {file.path: file.content for file in stored.session.known}
         if isinstance(draft.result, Worked) and not has_landed:
-            self._restored = [one for one in draft.result.overlaps if not one.is_undone]
+            self._restored = [overlap for overlap in draft.result.overlaps if not overlap.is_undone]
 
     async def explain_conflicts(self, paths: Collection[str]) -> str:
         """Return the notice of the changes that conflict with a draft. From now on they may be undone."""
@@ -89,8 +89,10 @@ class OthersWork:
             return ""
         edits = self._own_side({edit.path: edit for edit in (await self._checkout.collect()).edits}, paths)
         changes, work = await self._read(edits)
-        found = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=None))
-        undoings = [one._replace(question="") for one in found.undoings]
+        restoration = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_told=None)
+        )
+        undoings = [undoing._replace(question="") for undoing in restoration.undoings]
         self._notices |= notices_of(undoings)
         return notice_message(undoings, _purposes(changes), work.contents, is_conflict=True)
 
@@ -99,15 +101,21 @@ class OthersWork:
         collected = {edit.path: edit for edit in made.edits}
         edits = self._without_settled(collected)
         changes, work = await self._read(edits)
-        found = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=False))
-        contents = {**work.contents, **found.contents}
+        restoration = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_told=False)
+        )
+        contents = {**work.contents, **restoration.contents}
         edits = self._with_files(
-            edits, {path: (one, contents[one.blob] if one else None) for path, one in found.files.items()}
+            edits,
+            {
+                path: (entry, contents[entry.blob] if entry else None)
+                for path, entry in restoration.files.items()
+            },
         )
         work = replace(work, contents=contents)
         undone = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=True))
         self._notices |= notices_of(undone.undoings)  # those that were only listed
-        merged = [one for one in found.undoings if not one.question]
+        merged = [undoing for undoing in restoration.undoings if not undoing.question]
         return Reconciled(
             made=replace(
                 made,
@@ -119,12 +127,12 @@ class OthersWork:
                 for path in collected.keys() | edits.keys()
                 if collected.get(path) != edits.get(path)
             ],
-            restored=found.undoings,
+            restored=restoration.undoings,
             overlaps=[
                 *overlaps_of(undone.undoings, changes, is_undone=True),
                 *overlaps_of(merged, changes, is_undone=False),
             ],
-            notice=notice_message(found.undoings, _purposes(changes), contents),
+            notice=notice_message(restoration.undoings, _purposes(changes), contents),
         )
 
     async def reconcile_again(
@@ -132,12 +140,12 @@ class OthersWork:
     ) -> Reconciled:
         """Reconcile edits once more, after a hook has `changed` some files: it may undo work as well."""
         later = await self.reconcile(made)
-        writes = {one.path: one for one in (*earlier.writes, *changed, *later.writes)}
+        writes = {write.path: write for write in (*earlier.writes, *changed, *later.writes)}
         return Reconciled(
             made=later.made,
             writes=[*writes.values()],
             restored=[*earlier.restored, *later.restored],
-            overlaps=[*later.overlaps, *(one for one in earlier.overlaps if not one.is_undone)],
+            overlaps=[*later.overlaps, *(overlap for overlap in earlier.overlaps if not overlap.is_undone)],
             notice="\n\n".join(filter(None, (earlier.notice, later.notice and BY_HOOK, later.notice))),
         )
 
@@ -170,7 +178,7 @@ class OthersWork:
         files, workspace = self._checkouts.files, self._task.workspace
         changes = await files.workspaces.changes(workspace, self.began, self._checkout.snapshot)
         contents = {blob_id(content): content for content in self.known.values()}
-        contents |= {one.after.blob: one.content or b"" for one in edits.values() if one.after}
+        contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
         steps = [*await self._branch_steps(), *steps_of(changes)]
         return changes, await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
 

@@ -91,14 +91,16 @@ async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Pr
 async def _judge_tests(
     run: AgentRun, hooks: AgentHooks, given: Collected, writes: Sequence[str], ended: Ended
 ) -> Sequence[FileChange] | Objection:
-    made, refusal = await run.checkout.collect(), None
-    if _differences(given, made):
-        made, changed, refusal = await hooks.apply(run.checkout, made)
+    collected, refusal = await run.checkout.collect(), None
+    if _differences(given, collected):
+        collected, changed, refusal = await hooks.apply(run.checkout, collected)
         await asyncio.to_thread(run.checkout.write_edits, changed)
-    if protected := protected_edits(run.task, made):
+    if protected := protected_edits(run.task, collected):
         return protected
-    edited = _differences(given, made)
-    tests = {one.path: one for one in made.edits if one.after is not None and matches(writes, one.path)}
+    edited = _differences(given, collected)
+    tests = {
+        edit.path: edit for edit in collected.edits if edit.after is not None and matches(writes, edit.path)
+    }
     if others := [path for path in edited if path not in tests]:
         return Objection(
             f"it may not change {listed(others)}", review_messages.no_test_message(others, writes)

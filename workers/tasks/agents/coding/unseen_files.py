@@ -61,10 +61,12 @@ class UnseenFiles:
         def is_in_project(path: str) -> bool:
             return edits[path].after is not None if path in edits else path in checkout.tree.files
 
-        found = sorted(checkout.find_ignored(made), key=lambda file: not file.is_work)[:MAX_IGNORED_FILES]
+        ignored_files = sorted(checkout.find_ignored(made), key=lambda file: not file.is_work)[
+            :MAX_IGNORED_FILES
+        ]
         kept, room = dict[str, LeftOut](), MAX_IGNORED_BYTES
-        for one in found:  # one by one, so that the agent's work gets room first
-            (file,) = left_out_patches(checkout, {one.path: IGNORED}, room)
+        for ignored_file in ignored_files:  # one by one, so that the agent's work gets room first
+            (file,) = left_out_patches(checkout, {ignored_file.path: IGNORED}, room)
             kept[file.path], room = file, room - len(file.patch)
         for file in self._earlier_ignored:
             if len(kept) < MAX_IGNORED_FILES and not (file.path in kept or is_in_project(file.path)):

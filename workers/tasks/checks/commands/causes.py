@@ -30,14 +30,14 @@ def find_cause(output: str) -> str:
     if tests := find_failed_tests(output):
         return describe_failed(tests)
     lines = _unmarked_lines(output)
-    errors = (found.string for found in _matches(_ERRORS, lines))
+    errors = (match.string for match in _matches(_ERRORS, lines))
     others = (line for line in reversed(lines) if not _SUMMARY.match(line))
     return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else ""))
 
 
 def find_failed_tests(output: str) -> list[str]:
     """Return the tests that an output reports as failed."""
-    return list(dict.fromkeys(found[1] for found in _matches(_FAILED_TESTS, _unmarked_lines(output))))
+    return list(dict.fromkeys(match[1] for match in _matches(_FAILED_TESTS, _unmarked_lines(output))))
 
 
 def describe_failed(tests: Sequence[str]) -> str:
@@ -65,4 +65,4 @@ def _unmarked_lines(output: str) -> list[str]:
 
 def _matches(patterns: Sequence[str], lines: Sequence[str]) -> Iterator[re.Match[str]]:
     compiled = [re.compile(pattern) for pattern in patterns]
-    return (found for line in lines for pattern in compiled if (found := pattern.match(line)))
+    return (match for line in lines for pattern in compiled if (match := pattern.match(line)))

@@ -102,11 +102,11 @@ class JunitReport:
 
 def combine(reports: Sequence[JunitReport]) -> JunitReport:
     """Add up the files of one run. If a test is in several, a failure counts first, and a skip last."""
-    failed = frozenset(test for one in reports for test in one.failed)
-    passed = frozenset(test for one in reports for test in one.passed) - failed
-    skipped = frozenset(test for one in reports for test in one.skipped) - failed - passed
+    failed = frozenset(test for report in reports for test in report.failed)
+    passed = frozenset(test for report in reports for test in report.passed) - failed
+    skipped = frozenset(test for report in reports for test in report.skipped) - failed - passed
     return JunitReport(
-        passed, failed, skipped, failed - {t for one in reports for t in one.failed - one.retried}
+        passed, failed, skipped, failed - {t for report in reports for t in report.failed - report.retried}
     )
 
 

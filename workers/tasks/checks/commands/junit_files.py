@@ -65,6 +65,6 @@ class JunitFiles:
                     below.clear()
                 for name in names:
                     if matches([f"/{self._glob}"], path := "/".join((*fixed, *parts, name))):
-                        about = os.stat(name, dir_fd=folder, follow_symlinks=False)
-                        if stat.S_ISREG(about.st_mode):
-                            yield path, about.st_mtime_ns
+                        status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+                        if stat.S_ISREG(status.st_mode):
+                            yield path, status.st_mtime_ns

@@ -148,17 +148,17 @@ class Preparations:
         run = _Run(command, tree, directory, key, selected, log)
         # Agents that start together wait for one run. Checks of different edits don't wait for each other.
         async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
-            found = None if fresh else await asyncio.to_thread(self._find, run)
-            if found is None:
+            cached = None if fresh else await asyncio.to_thread(self._find, run)
+            if cached is None:
                 await log.announce_prepare(
                     _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
                 )
-                made = await self._make_with_retries(run)
-                await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, made.manifest))
-                return made
-        log.write(await asyncio.to_thread((found.directory / OUTPUT).read_bytes))
+                prepared = await self._make_with_retries(run)
+                await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, prepared.manifest))
+                return prepared
+        log.write(await asyncio.to_thread((cached.directory / OUTPUT).read_bytes))
         log.note("[reused: none of its inputs has changed]")
-        return found
+        return cached
 
     async def warm_start(
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""

@@ -87,8 +87,8 @@ class TestReport(NamedTuple):
 def read_report(text: str) -> TestReport:
     """Add up the lines `began` and `ended PASSED FAILED`. Others don't count."""
     lines = text.split("\n")
-    ended = [found for line in lines if (found := _ENDED.fullmatch(line))]
-    passed, failed = (sum(int(found[group]) for found in ended) for group in (1, 2))
+    ended = [match for line in lines if (match := _ENDED.fullmatch(line))]
+    passed, failed = (sum(int(match[group]) for match in ended) for group in (1, 2))
     return TestReport(passed, failed, unfinished=lines.count("began") > len(ended))
 
 

@@ -49,11 +49,15 @@ class Census:
     @property
     def digest(self) -> int:
         """The same for listings with the same problems."""
-        return _digest(" ".join(map(str, sorted(one.key for one in self.problems))))
+        return _digest(" ".join(map(str, sorted(listed.key for listed in self.problems))))
 
     def beyond(self, other: "Census") -> Iterator[Counted]:
         """Yield the problems that another tree lacks. Of equal ones in a file, these are the last."""
-        return (one for one in self.problems if one.key - one.identity >= other.counts.get(one.identity, 0))
+        return (
+            listed
+            for listed in self.problems
+            if listed.key - listed.identity >= other.counts.get(listed.identity, 0)
+        )
 
 
 def _digest(text: str) -> int:

@@ -134,7 +134,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     problems += [Problem(path, 0, _REWRITTEN) for path in run.rewritten]
     if not problems:
         _require_clean_run(run, stdout if reported is None else "", stderr, resolve)
-    problems = sorted(map(_shorten, problems), key=lambda one: (one.path, one.line))
+    problems = sorted(map(_shorten, problems), key=lambda problem: (problem.path, problem.line))
     command = _ENTER_FOLDER.sub("", _QUOTED.sub("x", run.command))
     has_stopped = bool(_CUT_OFF.search(command)) or any(map(_STOPPED_EARLY.search, (stdout, stderr)))
     return ProblemList(
@@ -145,7 +145,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
 
 
 def _read_reports(contents: Sequence[bytes], resolve: Resolve) -> list[Problem] | None:
-    reports = [found for content in contents if (found := read_report(content, resolve)) is not None]
+    reports = [parsed for content in contents if (parsed := read_report(content, resolve)) is not None]
     return [problem for report in reports for problem in report] if reports else None
 
 
@@ -163,15 +163,15 @@ def _require_clean_run(run: FinderRun, stdout: str, stderr: str, resolve: Resolv
         raise UnreadableFinder(reason + hint * is_silent)
     # The status of a pipeline is that of its last command, so 0 is no proof.
     for output in (stderr, stdout):
-        if found := _FAILURE.search(output) or _COUNTED_FAILURES.search(output):
-            line = output[output.rfind("\n", 0, found.start()) + 1 :].partition("\n")[0]
+        if failure := _FAILURE.search(output) or _COUNTED_FAILURES.search(output):
+            line = output[output.rfind("\n", 0, failure.start()) + 1 :].partition("\n")[0]
             raise UnreadableFinder(f"it reported a failure but named no problem{_quote(line)}")
     if is_pytest(stdout):  # its warnings name places
         return
     remedy = "Make it print 'path:line: text', paths, SARIF or JUnit, and nothing if no problem is left"
     # Warnings in an unknown format leave the status at 0, and a wrapper may still print "Done".
     for line in stdout.split("\n"):
-        if any(resolve(found[1]) for found in _PLACE.finditer(line[:MAX_LINE_CHARS])):
+        if any(resolve(match[1]) for match in _PLACE.finditer(line[:MAX_LINE_CHARS])):
             raise UnreadableFinder(f"it names a place in a form that can't be read{_quote(line)}", remedy)
     if stdout.strip() and not (_SUCCESS.search(stdout) or _TASK_RUNNER.fullmatch(run.command)):
         raise UnreadableFinder(f"its output names no file of the repository{_quote(stdout)}", remedy)

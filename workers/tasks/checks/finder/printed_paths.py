@@ -20,7 +20,9 @@ class PrintedPaths:
 
     def __init__(self, files: Collection[str], command: str, directory: str, root: str) -> None:
         self._files, self._root = files, root.rstrip("/") + "/"
-        entered = (posixpath.join(directory, "".join(found)) for found in _FOLDER_OF_COMMAND.findall(command))
+        entered = (
+            posixpath.join(directory, "".join(groups)) for groups in _FOLDER_OF_COMMAND.findall(command)
+        )
         self._folders = (*entered, directory, "")
         self._known: dict[str, str] = {}
 
@@ -39,15 +41,19 @@ class PrintedPaths:
                 return joined
         # A script may enter a folder by itself, and a report may name a class by its package.
         ending = "/" + posixpath.normpath(path)
-        matches = [one for one in self._by_name.get(posixpath.basename(path), ()) if one.endswith(ending)]
+        matches = [
+            candidate
+            for candidate in self._by_name.get(posixpath.basename(path), ())
+            if candidate.endswith(ending)
+        ]
         return matches[0] if len(matches) == 1 else ""
 
     @cached_property
     def _by_name(self) -> dict[str, Sequence[str]]:
-        found = defaultdict[str, list[str]](list)
+        by_name = defaultdict[str, list[str]](list)
         for path in self._files:
-            found[posixpath.basename(path)].append(path)
-        return dict(found)
+            by_name[posixpath.basename(path)].append(path)
+        return dict(by_name)
 
 
 def _decode(printed: str) -> str:

@@ -87,8 +87,8 @@ def read_report(content: bytes, resolve: Resolve) -> list[Problem] | None:
     """
     content = content.removeprefix(b"\xef\xbb\xbf").strip()
     try:
-        if found := _JUNIT.search(content, 0, _BANNER_BYTES):
-            return [_failed_case(case, resolve) for case in parse_failures(content[found.start() :])]
+        if match := _JUNIT.search(content, 0, _BANNER_BYTES):
+            return [_failed_case(case, resolve) for case in parse_failures(content[match.start() :])]
         start = 0 if content.startswith(b"{") else content.find(b"\n{", 0, _BANNER_BYTES) + 1
         if _SARIF.match(content, start):
             return list(_sarif_problems(decoding.from_json(content[start:], type=_Log), resolve))
@@ -102,20 +102,25 @@ def _sarif_problems(log: _Log, resolve: Resolve) -> Iterator[Problem]:
         raise UnreadableFinder("its SARIF report has no run")
     for run in log.runs:
         unparsed = [
-            one for call in run.invocations for one in call.tool_configuration_notifications if one.locations
+            notification
+            for call in run.invocations
+            for notification in call.tool_configuration_notifications
+            if notification.locations
         ]
         has_failed = not unparsed and not all(call.execution_successful for call in run.invocations)
         if run.results is None or has_failed:
             raise UnreadableFinder("its SARIF report records that the tool has failed")
         for result in (*run.results, *unparsed):
-            is_suppressed = any(one.status == "accepted" for one in result.suppressions or ())
+            is_suppressed = any(suppression.status == "accepted" for suppression in result.suppressions or ())
             if result.kind == "fail" and result.baseline_state != "absent" and not is_suppressed:
                 text = f"{result.rule_id or ''} {result.message.text}"
                 yield Problem(*_place(result, run, resolve), text)
 
 
 def _place(result: _Result, run: _Run, resolve: Resolve) -> tuple[str, int]:
-    place = next(filter(None, (one.physical_location for one in result.locations)), _PhysicalLocation())
+    place = next(
+        filter(None, (location.physical_location for location in result.locations)), _PhysicalLocation()
+    )
     artifact = place.artifact_location
     if not artifact.uri and 0 <= artifact.index < len(run.artifacts):
         artifact = run.artifacts[artifact.index].location

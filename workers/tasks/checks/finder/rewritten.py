@@ -28,7 +28,9 @@ def rewritten_files(checkout: Directory, tree: SnapshotTree, since_ns: int) -> I
 
 
 def _touched(checkout: Directory, tree: SnapshotTree, since_ns: int) -> Iterator[str]:
-    for parent, places in groupby(sorted(path.rpartition("/") for path in tree.files), lambda one: one[0]):
+    for parent, places in groupby(
+        sorted(path.rpartition("/") for path in tree.files), lambda place: place[0]
+    ):
         with suppress(OSError), checkout.folder(parent) as folder:
             for place in places:
                 with suppress(FileNotFoundError):

@@ -125,7 +125,7 @@ class _WrittenFiles:
         with Directory(sandbox.home) as home, Directory(sandbox.checkout) as checkout:
             self.texts = {name: self._read(home, name).decode(errors="replace") for name in self.texts}
             self.reports = {
-                path: found for path in self.report_paths if (found := self._read(checkout, path))
+                path: content for path in self.report_paths if (content := self._read(checkout, path))
             }
             if self.texts[_FOLDER]:
                 with home.folder("") as folder:

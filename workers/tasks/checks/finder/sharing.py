@@ -38,8 +38,10 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
     while len(shares) < demand.tasks and room > 0 and (share := next(remaining, None)):
         shares.append(share)
         room -= len(msgspec.msgpack.encode(share))
-    resisting = [(one.problem, failed[one.key].task_id) for one in census.problems if one.key in failed]
-    others = ((one.problem, "") for one in census.problems if one.key not in failed)
+    resisting = [
+        (listed.problem, failed[listed.key].task_id) for listed in census.problems if listed.key in failed
+    ]
+    others = ((listed.problem, "") for listed in census.problems if listed.key not in failed)
     blamed = {task_id for _, task_id in resisting}
     return Found(
         snapshot=snapshot,
@@ -54,7 +56,9 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
         ),
         # A finder that has stopped early may hide the problems of an attempt.
         settled=tuple(
-            one.task_id for one in demand.failed if one.task_id not in blamed and not census.is_partial
+            attempt.task_id
+            for attempt in demand.failed
+            if attempt.task_id not in blamed and not census.is_partial
         ),
     )
 
@@ -65,14 +69,16 @@ def share_out(census: Census, demand: Demand) -> Iterator[Share]:
     claims, failed = set(demand.claims), _latest_attempts(demand)
     for equal in _common_messages(census, demand, failed):
         claims.add(equal[0].message)
-        examples = tuple(one.problem for one in equal[:size])
+        examples = tuple(listed.problem for listed in equal[:size])
         yield Share(problems=examples, claims=(equal[0].message,), equal=len(equal))
-    free = [one for one in census.problems if not one.is_claimed(claims)]
+    free = [listed for listed in census.problems if not listed.is_claimed(claims)]
     # Neighbours tend to be equally hard and to conflict, so tasks start in the order of their digests.
-    groups = _by_file((one for one in free if one.key not in failed), size)
+    groups = _by_file((listed for listed in free if listed.key not in failed), size)
     yield from map(_share_of, sorted(groups, key=lambda group: group[0].key))
-    again = (one for one in free if one.key in failed and failed[one.key].number < demand.max_attempts)
-    for (_, attempt), same in groupby(again, lambda one: (one.problem.path, failed[one.key])):
+    again = (
+        listed for listed in free if listed.key in failed and failed[listed.key].number < demand.max_attempts
+    )
+    for (_, attempt), same in groupby(again, lambda listed: (listed.problem.path, failed[listed.key])):
         for part in _parts(list(same), size):
             yield _share_of(part, attempt)
 
@@ -86,8 +92,8 @@ def _common_messages(
 ) -> list[list[Counted]]:
     """Return the problems of each message that may have one cause, the most frequent first."""
     by_message: dict[int, list[Counted]] = {}
-    for one in census.problems:
-        by_message.setdefault(one.message, []).append(one)
+    for listed in census.problems:
+        by_message.setdefault(listed.message, []).append(listed)
     claims, tried = frozenset(demand.claims), frozenset(demand.causes)
     common = (
         equal
@@ -95,15 +101,15 @@ def _common_messages(
         if len(equal) >= MIN_EQUAL
         and equal[0].problem.text
         and message not in tried
-        and len({one.problem.path for one in equal}) >= MIN_EQUAL_FILES
-        and not any(one.is_claimed(claims) or one.key in failed for one in equal)
+        and len({listed.problem.path for listed in equal}) >= MIN_EQUAL_FILES
+        and not any(listed.is_claimed(claims) or listed.key in failed for listed in equal)
     )
     return nsmallest(MAX_CAUSES - len(tried), common, key=lambda equal: -len(equal))
 
 
 def _by_file(problems: Iterable[Counted], size: int) -> Iterator[Sequence[Counted]]:
     group, weight = list[Counted](), 0
-    for _, same in groupby(problems, lambda one: one.problem.path):
+    for _, same in groupby(problems, lambda listed: listed.problem.path):
         of_file = list(same)
         own = max(len(of_file), PROBLEMS_PER_FILE)
         if own > size:
@@ -126,9 +132,9 @@ def _parts(problems: Sequence[Counted], size: int) -> Iterator[Sequence[Counted]
 
 def _share_of(problems: Sequence[Counted], earlier: ShareAttempt | None = None) -> Share:
     return Share(
-        problems=tuple(one.problem for one in problems),
-        claims=tuple(dict.fromkeys(one.identity for one in problems)),
-        keys=tuple(one.key for one in problems),
+        problems=tuple(listed.problem for listed in problems),
+        claims=tuple(dict.fromkeys(listed.identity for listed in problems)),
+        keys=tuple(listed.key for listed in problems),
         attempt=earlier.number + 1 if earlier else 1,
         follows=earlier.task_id if earlier else "",
     )

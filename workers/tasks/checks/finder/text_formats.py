@@ -79,9 +79,9 @@ def _end_of_pytest(lines: Sequence[str]) -> int | None:
 def _failed_tests(lines: Sequence[str], resolve: Resolve) -> list[Problem]:
     start = next((at for at, line in enumerate(lines) if _PYTEST_SUMMARY.fullmatch(line)), len(lines))
     problems = []
-    for found in filter(None, map(_PYTEST_FAILURE.fullmatch, lines[start:])):
-        path, _, test = found[1].partition("::")
-        problems.append(Problem(resolve(path), 0, test or f"pytest can't collect {path}", found[2] or ""))
+    for listed in filter(None, map(_PYTEST_FAILURE.fullmatch, lines[start:])):
+        path, _, test = listed[1].partition("::")
+        problems.append(Problem(resolve(path), 0, test or f"pytest can't collect {path}", listed[2] or ""))
     has_failed = re.search(r"\d (?:failed|error)", lines[-1]) or any(
         _PYTEST_PROGRESS.fullmatch(line) and re.search("[FE]", line) for line in lines
     )
@@ -93,13 +93,13 @@ def _failed_tests(lines: Sequence[str], resolve: Resolve) -> list[Problem]:
 def _diagnostics(lines: Sequence[str], resolve: Resolve, is_stderr: bool) -> Iterator[Problem]:
     heading = ""
     for at, line in enumerate(lines):
-        if found := _ARROW.fullmatch(line):
+        if arrow := _ARROW.fullmatch(line):
             if at and not _REMARK.match(f" {lines[at - 1]}"):
                 yield Problem(
-                    require_file(found[1], resolve), int(found[2]), lines[at - 1].replace(" [*]", "")
+                    require_file(arrow[1], resolve), int(arrow[2]), lines[at - 1].replace(" [*]", "")
                 )
-        elif heading and (found := _STYLISH_ROW.fullmatch(line)):
-            yield Problem(require_file(heading, resolve), int(found[1]), found[2])
+        elif heading and (arrow := _STYLISH_ROW.fullmatch(line)):
+            yield Problem(require_file(heading, resolve), int(arrow[1]), arrow[2])
         elif line[:1].strip():
             if _STYLISH_ROW.fullmatch("".join(lines[at + 1 : at + 2])):
                 heading = line
@@ -120,22 +120,22 @@ def _unwrap(lines: Sequence[str], at: int) -> str:
 
 
 def _read_line(line: str, resolve: Resolve, is_stderr: bool) -> Problem | None:
-    located = [found for pattern in _LOCATED if (found := pattern.fullmatch(line))]
-    for found in located:
-        if path := resolve(found[1]):
-            is_zero_count = found[2] == "0" and not found[3]  # grep -c
+    located = [match for pattern in _LOCATED if (match := pattern.fullmatch(line))]
+    for match in located:
+        if path := resolve(match[1]):
+            is_zero_count = match[2] == "0" and not match[3]  # grep -c
             return (
-                None if is_zero_count or _REMARK.match(found[3]) else Problem(path, int(found[2]), found[3])
+                None if is_zero_count or _REMARK.match(match[3]) else Problem(path, int(match[2]), match[3])
             )
-    if (found := _WITHOUT_LINE.fullmatch(line)) and (path := resolve(found[1])):
-        is_problem = found[2].startswith(" error") if is_stderr else not _REMARK.match(found[2])
-        return Problem(path, 0, found[2]) if is_problem else None
-    if (found := _BARE.fullmatch(line)) and (path := resolve(found[1])):
+    if (match := _WITHOUT_LINE.fullmatch(line)) and (path := resolve(match[1])):
+        is_problem = match[2].startswith(" error") if is_stderr else not _REMARK.match(match[2])
+        return Problem(path, 0, match[2]) if is_problem else None
+    if (match := _BARE.fullmatch(line)) and (path := resolve(match[1])):
         return Problem(path)
     # On stderr, programs also log, and warn about their own source.
-    for found in () if is_stderr else located:
-        if _FILE_NAME.fullmatch(found[1]) and not _REMARK.match(found[3]):
-            require_file(found[1], resolve)
+    for match in () if is_stderr else located:
+        if _FILE_NAME.fullmatch(match[1]) and not _REMARK.match(match[3]):
+            require_file(match[1], resolve)
     return None
 
 

@@ -39,27 +39,29 @@ class Miss(NamedTuple):
 
 def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss | None:
     """Return why a change must not land; None if it may."""
-    new, gone = [one.problem for one in after.beyond(before)], list(before.beyond(after))
+    new, fixed = [listed.problem for listed in after.beyond(before)], list(before.beyond(after))
     if stops := _new_syntax_errors(before, new, change):
         return Miss(_HIDES, stops)
-    if _stops_finder(before, after, gone, new, change):
+    if _stops_finder(before, after, fixed, new, change):
         return Miss(_HIDES, new)
-    own = [one.problem for one in before.problems if one.is_claimed(change.claims)]
+    own = [listed.problem for listed in before.problems if listed.is_claimed(change.claims)]
     if change.claims and not own and not before.is_partial:
         is_useful = len(after) < len(before)
         return None if is_useful else Miss("others have fixed its problems meanwhile", is_obsolete=True)
-    if own and not any(one.is_claimed(change.claims) for one in gone):
+    if own and not any(listed.is_claimed(change.claims) for listed in fixed):
         return Miss("this change fixes none of its problems. The finder still lists:", own)
-    if len(after) > len(before) and not _were_hidden(before, after, len(gone), new, change):
-        return Miss(f"this change fixes {count_of(len(gone))}, but adds {len(new):,}:", new)
+    if len(after) > len(before) and not _were_hidden(before, after, len(fixed), new, change):
+        return Miss(f"this change fixes {count_of(len(fixed))}, but adds {len(new):,}:", new)
     return None
 
 
 def _new_syntax_errors(before: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:
     """A finder that stops early anyway, as a compiler does, sees still less of a file that it can't parse."""
-    broken = {one.problem.path for one in before.problems if is_syntax_error(one.problem)}
+    broken = {listed.problem.path for listed in before.problems if is_syntax_error(listed.problem)}
     return [
-        one for one in new if one.path in change.paths and one.path not in broken and is_syntax_error(one)
+        problem
+        for problem in new
+        if problem.path in change.paths and problem.path not in broken and is_syntax_error(problem)
     ]
 
 
@@ -68,13 +70,13 @@ def _stops_finder(
 ) -> bool:
     """Return whether the finder gets less far with a change."""
     are_all_gone = len(gone) == len(before)
-    are_own = all(one.is_claimed(change.claims) or one.problem.path in change.paths for one in gone)
+    are_own = all(listed.is_claimed(change.claims) or listed.problem.path in change.paths for listed in gone)
     if after.is_partial and not before.is_partial:
         # The next tool of a chain may stop early, too.
         is_next_tool = bool(gone) and are_all_gone and are_own and before.may_be_chain
         return not is_next_tool or _written_problems(after, new, change) > 0
     # An earlier tool of a chain fails now: of the whole list, only new problems in its own files are left.
-    return are_all_gone and not are_own and bool(new) and all(one.path in change.paths for one in new)
+    return are_all_gone and not are_own and bool(new) and all(problem.path in change.paths for problem in new)
 
 
 def _were_hidden(
@@ -92,23 +94,29 @@ def _were_hidden(
 
 def _written_problems(after: Census, new: Sequence[Problem], change: ClaimedChange) -> int:
     """Count the new problems in the lines that a change has written, and those that equal them."""
-    identities = {one.identity for one in new}
+    identities = {problem.identity for problem in new}
     written = (
-        one.problem for one in after.problems if (one.problem.path, one.problem.line) in change.written
+        listed.problem
+        for listed in after.problems
+        if (listed.problem.path, listed.problem.line) in change.written
     )
-    return sum(one.identity in identities for one in written)
+    return sum(problem.identity in identities for problem in written)
 
 
 def all_fix_their_own(before: Census, after: Census, changes: Sequence[ClaimedChange]) -> bool:
     """Return whether one run shows that each of several changes may land. If not, they are judged apart."""
     if before.is_partial or after.is_partial or any(after.beyond(before)):
         return False
-    gone = list(before.beyond(after))
+    removed = list(before.beyond(after))
 
     def has_own_fix(change: ClaimedChange) -> bool:
-        fixed = (one for one in gone if one.is_claimed(change.claims) and one.problem.path in change.paths)
+        fixed = (
+            listed
+            for listed in removed
+            if listed.is_claimed(change.claims) and listed.problem.path in change.paths
+        )
         # A fix in a file that two of them change may be either's, unless only one was given that problem.
         others = [other for other in changes if other is not change]
-        return any(not any(one.is_claimed(other.claims) for other in others) for one in fixed)
+        return any(not any(listed.is_claimed(other.claims) for other in others) for listed in fixed)
 
     return all(map(has_own_fix, changes))

@@ -97,7 +97,9 @@ class Gate:
                 return head
             known, entries = len(head.gate.queue), {*memory.stacked, *head.gate.queue}
             if not (
-                seconds := burst_wait((one.since for one in entries), self._writer.now(), memory.last_pass)
+                seconds := burst_wait(
+                    (entry.since for entry in entries), self._writer.now(), memory.last_pass
+                )
             ):
                 return head
             await asyncio.sleep(seconds)
@@ -283,12 +285,12 @@ class Gate:
         return all(item.entry in now.gate.queue for item in stack.items[:size])
 
     async def _reject_first(self, stack: Stack, blame: BlameFirst) -> None:
-        head, entry, found = stack.head, stack.items[0].entry, blame.regressions
+        head, entry, regressions = stack.head, stack.items[0].entry, blame.regressions
         output, cause = blame.run.output, blame.run.cause
-        if lost := sorted(found.lost):
+        if lost := sorted(regressions.lost):
             output += f"\n\nTests that run only without it: {', '.join(self._checks.test_names(lost))}"
             cause = shorten(f"{first_names(lost, NAMED_TESTS)} did not run")
-        if tests := sorted(found.failed):
+        if tests := sorted(regressions.failed):
             output += f"\n\nTests that fail only with it: {', '.join(self._checks.test_names(tests))}"
             cause = describe_failed(tests)
         if blame.is_unproven:
@@ -302,8 +304,10 @@ class Gate:
     async def _write(self, records: Sequence[ProposalRecord]) -> None:
         """Write records in this worker's name, and together, so that a batch is seldom interrupted."""
         own = [
-            self._writer.of_round(one.workspace, one.job_id, one.task_id, one.round, one.payload)
-            for one in records
+            self._writer.of_round(
+                record.workspace, record.job_id, record.task_id, record.round, record.payload
+            )
+            for record in records
         ]
         for record in own:
             await self._workspaces.cache_contents(record)

@@ -83,9 +83,9 @@ class Inspection:
             after = await self._result(size)
             own = replace(own, tests=await self._without_idle_skips(own.tests, size))
             findings = own.findings + [
-                one
-                for one in await self._by_runs(head, size)
-                if await self._author(head, one, size) == position
+                finding
+                for finding in await self._by_runs(head, size)
+                if await self._author(head, finding, size) == position
             ]
             early = set(proposed.early_test_edits if proposed.terms.has_failed_check else own.tests.edits)
             late = [test for digest, test in own.tests.edits.items() if digest not in early]
@@ -96,13 +96,17 @@ class Inspection:
         terms = msgspec.structs.replace(
             proposed.terms, has_failed_check=proposed.terms.has_failed_check or evades
         )
-        silenced = tuple(one for one in proposed.weakened if one.silences)  # found before it was proposed
+        silenced = tuple(
+            finding for finding in proposed.weakened if finding.silences
+        )  # found before it was proposed
         weakened = self._for_record(findings, proposed.reason) + silenced
-        tests = tuple(one.name for one in self._for_record(changed, ""))
+        tests = tuple(finding.name for finding in self._for_record(changed, ""))
         return msgspec.structs.replace(proposed, weakened=weakened, changed_tests=tests, terms=terms)
 
     def _for_record(self, findings: Collection[CheckFinding], reason: str) -> tuple[CheckFinding, ...]:
-        named = (msgspec.structs.replace(one, name=self.checks.redact(one.name)) for one in findings)
+        named = (
+            msgspec.structs.replace(finding, name=self.checks.redact(finding.name)) for finding in findings
+        )
         return for_record(named, reason)
 
     async def _without_idle_skips(self, diff: TestDiff, prefix: int) -> TestDiff:
@@ -140,10 +144,10 @@ class Inspection:
         if prefix in self._found:
             return self._found[prefix]
         diff = await self._without_idle_skips((await self._diff(head, 0, prefix)).tests, prefix)
-        found = list[CheckFinding]()
+        findings = list[CheckFinding]()
         if self._settings.check_report:
             before, after = await self._result(0), await self._result(prefix)
-            found += await asyncio.to_thread(by_runs.lost_tests, diff, before, after)
+            findings += await asyncio.to_thread(by_runs.lost_tests, diff, before, after)
         if diff.alters_tests or (diff.moves_tests and not self._settings.check_report):
             before, after = await self._result(0), await self._result(prefix)
 
@@ -153,14 +157,14 @@ class Inspection:
 
             first = await outdated(0)
             second = await outdated(1) if first and self._needs_proof(prefix) else first
-            found += [one for one in first if one in second]
-        self._found[prefix] = dict.fromkeys(found)
+            findings += [finding for finding in first if finding in second]
+        self._found[prefix] = dict.fromkeys(findings)
         return self._found[prefix]
 
     def _needs_proof(self, prefix: int) -> bool:
         """Return whether one failed run is not enough: it may be flaky, or would cost an agent a round."""
         terms = (item.proposed.terms for item in self.stack.items[:prefix])
-        return self.stack.head.gate.flaky > 0 or any(one.has_failed_check for one in terms)
+        return self.stack.head.gate.flaky > 0 or any(term.has_failed_check for term in terms)
 
     async def _result(self, prefix: int) -> RunResult:
         """Return the latest run of the whole check on a prefix. It is made now if none is remembered."""
@@ -189,7 +193,7 @@ class Inspection:
 def _result_of(run: CheckRun) -> RunResult:
     report = run.junit or JunitReport()
     tests = (report.passed, report.failed, report.skipped)
-    passed, failed, skipped = (frozenset(str(one) for one in some if not one.is_module) for some in tests)
+    passed, failed, skipped = (frozenset(str(test) for test in some if not test.is_module) for some in tests)
     return RunResult(run.has_passed, run.output, passed, failed, skipped)
 
 
@@ -198,8 +202,8 @@ def _returned(item: Stacked, *, is_first: bool) -> ProposalRecord | None:
     queued, judged = item.record.payload, item.proposed
     assert isinstance(queued, Proposed), "only proposals are queued"
     if not must_explain(judged):
-        is_known = {(one.kind, one.name) for one in judged.weakened} <= {
-            (one.kind, one.name) for one in queued.weakened
+        is_known = {(finding.kind, finding.name) for finding in judged.weakened} <= {
+            (finding.kind, finding.name) for finding in queued.weakened
         }
         if is_known or judged.approval is None or not judged.approval.ballots:
             return None

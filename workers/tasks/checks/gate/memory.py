@@ -50,7 +50,7 @@ class CheckMemory:
         self.stacked = tuple(item.entry for item in stack.items)
         for item in stack.items:
             self.trees.append(self.trees[-1] ^ _difference(item.changed))
-        self.runs = {one: self.runs.get(one, []) for one in self.trees}
+        self.runs = {tree: self.runs.get(tree, []) for tree in self.trees}
         # The log also has the results of preflights, of final checks and of other workers.
         gate, whole = stack.head.gate, [run for run in self.runs[tree] if not run.tests]
         has_passed = bool(whole) and whole[-1].has_passed

@@ -70,7 +70,7 @@ class RecordedChecks:
     def _ended(
         self, begun: CheckBegun, run: CheckRun, earlier: Sequence[CheckRun], seconds: float
     ) -> CheckEnded:
-        failures = latest_failures([one for one in earlier if not (one.tests or one.is_cut_short)])
+        failures = latest_failures([run for run in earlier if not (run.tests or run.is_cut_short)])
         if not failures and run.earlier_failure:
             failures = [CheckRun(CheckOutcome.FAILED, self.clean(run.earlier_failure))]
         is_flaky = run.has_passed and not run.tests and bool(failures)

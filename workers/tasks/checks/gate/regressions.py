@@ -33,7 +33,7 @@ def find_regressions(
         deleted: the paths that the change deletes.
         is_alone: the run holds one proposal. In a stack, one's repair would excuse another's failing test.
     """
-    new = report.failed.difference(*(one.failed for one in head))
+    new = report.failed.difference(*(head_report.failed for head_report in head))
     if not head:
         return Regressions(frozenset(map(str, new)))
     if is_alone:
@@ -49,7 +49,7 @@ def _may_be_old(new: frozenset[ReportedTest], head: JunitReport, report: JunitRe
     excused = set(new & head.skipped)
     if head.failed <= report.failed:
         return excused
-    before, after = (sum(test.is_module for test in one.failed) for one in (head, report))
+    before, after = (sum(test.is_module for test in junit.failed) for junit in (head, report))
     loads_as_much = after <= before and len(report.passed) >= len(head.passed)
     moved = {test.name for test in head.passed - report.passed}
     unseen = new - head.passed

@@ -70,7 +70,7 @@ class Evidence:
         """Return the tests that are worse in a run on a prefix than on the head."""
         if run.junit is None:
             return Regressions()
-        head = [one.junit for one in latest_failures(self.whole_runs(0)) if one.junit]
+        head = [run.junit for run in latest_failures(self.whole_runs(0)) if run.junit]
         return find_regressions(head, run.junit, self.deleted.get(prefix, ()), is_alone=prefix == 1)
 
 
@@ -146,7 +146,7 @@ def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
     ):
         return False
     # If all tests pass, a later step of the check fails, which the head may never have reached.
-    on_head = (one.junit.tests for one in latest_failures(evidence.whole_runs(0)) if one.junit)
+    on_head = (run.junit.tests for run in latest_failures(evidence.whole_runs(0)) if run.junit)
     return bool(run.junit.failed) or (prefix == 1 and run.junit.tests >= max(on_head))
 
 
@@ -203,16 +203,16 @@ def _prove(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | Blame
     ]
     if (blame := assign_blame(history)) is not Blame.CHANGE:
         return RunChecks((1,), tests) if blame is Blame.RUN_WITH else RunChecks((0,))
-    found = evidence.regressions(1, failures[-1])
+    regressions = evidence.regressions(1, failures[-1])
     # Without names, the failure of a longer prefix is no proof: that may have its own culprit. A change that
     # always fails, each time in another test, is at fault all the same.
     is_steady = len(alone) >= FLAKY_FAILURES
     if not any(
-        found.names & names or (prefix == 1 and (is_steady or not (found.names and names)))
+        regressions.names & names or (prefix == 1 and (is_steady or not (regressions.names and names)))
         for prefix, names in before
     ):
         return RunChecks((1,) if tests else (0,))
-    return BlameFirst(failures[-1], found) if is_steady or not evidence.is_flaky else RunChecks((1,))
+    return BlameFirst(failures[-1], regressions) if is_steady or not evidence.is_flaky else RunChecks((1,))
 
 
 def _spread(low: int, high: int, count: int) -> tuple[int, ...]:

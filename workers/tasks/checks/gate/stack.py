@@ -119,16 +119,16 @@ class Stack(Workspaces):
     @override
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
         listed = await self.entries(workspace, paths)
-        found = await self.contents(workspace, list(listed.files.values()))
-        return Snapshot(listed.number, {file.path: file for file in found})
+        file_contents = await self.contents(workspace, list(listed.files.values()))
+        return Snapshot(listed.number, {file.path: file for file in file_contents})
 
     @override
     async def contents(self, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
         own = [self.blobs.get(file.entry.blob) if file.entry else None for file in files]
         others = [file for file, content in zip(files, own, strict=True) if content is None]
-        found = iter(await self.below.contents(workspace, others))
+        contents_below = iter(await self.below.contents(workspace, others))
         return [
-            next(found) if content is None else replace(file, content=content)
+            next(contents_below) if content is None else replace(file, content=content)
             for file, content in zip(files, own, strict=True)
         ]
 

@@ -63,11 +63,13 @@ async def run_preflight(
         remedy = missing + (outcome.remedy or remedy_for_prepare(setup.prepare, output))
         reason = f"{outcome.cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
         return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
-    found = await asyncio.to_thread(_judge, outcome, tree, setup, seconds)
-    remedy = missing + found.remedy if found.is_red else found.remedy
+    verdict = await asyncio.to_thread(_judge, outcome, tree, setup, seconds)
+    remedy = missing + verdict.remedy if verdict.is_red else verdict.remedy
     # Even a check that passes may have used another tool or mirror than the user's shell.
-    warnings = "".join(f"\nWarning: {one}" for one in commands.preparations.policy.toolchains.problems)
-    checked = replace(found, reason=found.reason + warnings, remedy=remedy)
+    warnings = "".join(
+        f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems
+    )
+    checked = replace(verdict, reason=verdict.reason + warnings, remedy=remedy)
     return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
 
 
@@ -90,18 +92,20 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
         return checked(executed=False, reason=f"the check passes, but {problem}", remedy=REPORT_REMEDY)
     red = partial(checked, is_red=True, cause=outcome.cause)
     packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
-    found = diagnose_check(shell_line(setup.check), code, output, packages, is_prepared=bool(setup.prepare))
-    if not (found.has_started or outcome.tests_passed):
-        reason = f"the check can't start (exit status {code}): {found.cause}"
-        remedy = ". ".join(filter(None, (found.remedy, problem and REPORT_REMEDY)))
+    diagnosis = diagnose_check(
+        shell_line(setup.check), code, output, packages, is_prepared=bool(setup.prepare)
+    )
+    if not (diagnosis.has_started or outcome.tests_passed):
+        reason = f"the check can't start (exit status {code}): {diagnosis.cause}"
+        remedy = ". ".join(filter(None, (diagnosis.remedy, problem and REPORT_REMEDY)))
         return red(executed=False, reason=reason, remedy=remedy)
     if lack := find_symptom(Fault.ENVIRONMENT, outcome.excerpt):
         reason = f"the check needs {lack.need}, which the sandbox lacks: {shorten(lack.line)}"
         return red(executed=False, reason=reason, remedy=lack.remedy)
     reason = f"the check fails before any change (exit status {code}): {outcome.cause}"
     if outcome.junit is not None and outcome.junit.failed:
-        return red(executed=True, reason=reason, remedy=found.remedy)
+        return red(executed=True, reason=reason, remedy=diagnosis.remedy)
     why = problem or ("its report lists no failed test" if outcome.junit else "it has no check_report")
     reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
-    remedy = ". ".join(filter(None, (found.remedy, problem and REPORT_REMEDY)))
+    remedy = ". ".join(filter(None, (diagnosis.remedy, problem and REPORT_REMEDY)))
     return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy)

@@ -305,7 +305,6 @@ class _Program(asyncio.SubprocessProtocol):
         """The program is gone and its pipes are closed."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Remember the process id."""
         assert isinstance(transport, asyncio.SubprocessTransport)
         self.pid = transport.get_pid()
 
@@ -330,7 +329,6 @@ class _Program(asyncio.SubprocessProtocol):
             self.exited.set_result(None)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Note that the pipes are closed."""
         if not self.ended.done():
             self.ended.set_result(None)
 

@@ -54,7 +54,6 @@ def writable(context: Context) -> dict[str, bytes | None]:
 
 
 def right_kind(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Require the kind of answer that the work asks for."""
     if context.kind is None:
         return (f"No agent does {type(context.task.work).__name__}.",)
     wanted = _ANSWERS[context.kind]
@@ -89,7 +88,6 @@ def not_emptied(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def not_too_large(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Require that no file grows beyond the limit of a proposal."""
     return tuple(
         f"{path!r} would have {len(content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}."
         for path, content, _ in _written(context, answer)
@@ -140,7 +138,6 @@ def has_unittests(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def gives_reasons(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Require a comment with each rejection."""
     if isinstance(answer, Vote) and not answer.approved and not any(c.strip() for c in answer.comments):
         return ("A vote against needs at least one comment that says why.",)
     return ()

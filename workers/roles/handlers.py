@@ -59,7 +59,6 @@ class Handlers:
         self.writer = fleet.writer(agent_id, self.workspaces, waiters)
 
     def for_service(self, role: str) -> TaskHandler:
-        """Build the handler of a service role. Call it in a running event loop."""
         if role == GIT_ROLE:
             return self.for_executor(self._git_tasks())
         if role == MERGE_ROLE:
@@ -78,7 +77,6 @@ class Handlers:
         return self.for_executor(self._agent_tasks(role, chain))
 
     def for_executor(self, executor: Executor) -> TaskHandler:
-        """Build the handler that gives its tasks to this executor."""
         fleet = self._fleet
         return TaskHandler(
             executor,

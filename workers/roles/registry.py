@@ -171,7 +171,6 @@ def _table(content: object, shape: type[T], field: str) -> T:
 
 
 def _check_name(name: str, field: str) -> None:
-    """Check that a role may have this name."""
     check_role(name)
     if name in TAKEN:
         remedy = f"Choose another name than {', '.join(sorted(TAKEN))}"
@@ -247,7 +246,6 @@ def _check_argv(provider: str, options: Options, field: str) -> None:
 
 
 def _options(given: Options) -> dict[str, str]:
-    """Convert options to strings."""
     return {key: _option(value) for key, value in given.items()}
 
 
@@ -270,7 +268,6 @@ def _with_defaults(role: Role, defaults: _Defaults, further: tuple[NextProvider,
 
 
 def _installed_roles() -> Iterable[Role]:
-    """Return the roles of installed packages."""
     for point in entry_points(group=ROLES_GROUP):
         field = f"entry point {point.name!r} of {ROLES_GROUP}"
         try:

@@ -14,7 +14,6 @@ def toolchains_of(sandbox: SandboxSettings) -> Toolchains:
 
 
 def preparations_of(settings: WorkerSettings) -> Preparations:
-    """Return the runner of `prepare` commands."""
     sandbox = settings.sandbox
     policy = SandboxPolicy(
         toolchains_of(sandbox),

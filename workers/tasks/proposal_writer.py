@@ -48,7 +48,6 @@ class ProposalWriter:
     """Notified when an answer may be there."""
 
     def record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
-        """Return the answer to a task's round."""
         return self.of_round(task.workspace, task.job_id, task.task_id, task.round, payload)
 
     def further(self, task: Task, task_id: str, payload: ProposalPayload) -> ProposalRecord:
@@ -62,7 +61,6 @@ class ProposalWriter:
     def of_round(
         self, workspace: str, job_id: str, task_id: str, round_: int, payload: ProposalPayload
     ) -> ProposalRecord:
-        """Return a record about a round of a task."""
         return ProposalRecord(
             workspace=workspace,
             job_id=job_id,

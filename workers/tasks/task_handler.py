@@ -357,7 +357,6 @@ def failure(
     refusal: Refusal | None = None,
     usage: Usage | None = None,
 ) -> ProposalPayload:
-    """Return the answer to a task that can't be done."""
     if kind_of(task.work).failure is Unmerged:
         assert task.merge is not None, "only a merge has a try that can fail"
         return Unmerged(merge=task.merge, reason=reason)

@@ -158,7 +158,6 @@ class TesterAgent:
 
 
 def blocking(found: tuple[Regression, ...]) -> tuple[Regression, ...]:
-    """Return the problems for which a version is rejected."""
     return tuple(problem for problem in found if problem.blocking)
 
 

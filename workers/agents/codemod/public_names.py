@@ -88,7 +88,6 @@ def _offers(path: str, definition: PublicName) -> bool:
 
 
 def surface(tree: ast.Module) -> Surface:
-    """Return the public names of a module."""
     names = _definitions(tree.body, _Scope(tree))
     exported = names.get("__all__")
     listed: tuple[str, ...] | None = None

@@ -38,7 +38,6 @@ class Unparsable:
 
 
 def is_python(path: str) -> bool:
-    """Return whether a path names a Python source file."""
     return path.endswith((".py", ".pyi"))
 
 

@@ -22,7 +22,6 @@ class UnsupportedSetting(BadInput):
 
 
 def is_on(value: str) -> bool:
-    """Return whether the value of a variable switches something on."""
     return value.strip().lower() in ("1", "true", "yes", "on")
 
 

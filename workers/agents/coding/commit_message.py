@@ -25,7 +25,6 @@ def commit_message(goal: str, own: Sequence[str], earlier: str = "") -> str:
 
 
 def title_of(message: str) -> str:
-    """Return the first line of a message."""
     return message.partition("\n")[0].strip()
 
 

@@ -23,7 +23,6 @@ class Inbox:
 
     @property
     def unread(self) -> Sequence[UserMessage]:
-        """The messages that were not taken yet."""
         return [message for message in self.messages if message.number > self.taken]
 
     async def refresh(self) -> None:

@@ -98,7 +98,6 @@ def objection_to(
 
 
 def protected_edits(task: Task, made: Collected) -> Objection | None:
-    """Object to edits of files that the job protects."""
     if not (paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in made.edits))):
         return None
     named = messages.listed(paths)
@@ -133,7 +132,6 @@ def _excess(made: Collected) -> str:
 
 
 def failed_check(command: str, output: str, cause: str) -> Objection:
-    """Object to edits that make the check fail."""
     message = messages.check_message(command, output, cause)
     return Objection(f"the check fails with its edits: {cause}", message)
 

@@ -55,7 +55,6 @@ class ToolUse:
         return without_noise(_NOISE.sub("", json.dumps(_unwrapped(self.output), sort_keys=True)))
 
     def repeats(self, other: "ToolUse") -> bool:
-        """Return whether both have the same call and the same result."""
         return self.call == other.call and self.result == other.result
 
     @property

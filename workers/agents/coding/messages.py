@@ -58,13 +58,11 @@ def first_message(task: Task, work: EditWork, instructions: str) -> str:
 
 
 def protection_notice(task: Task) -> str:
-    """Name the files that the job protects; empty if there are none."""
     globs = task.terms.protect
     return f"Don't create, change or delete files that match {listed(globs)}." if globs else ""
 
 
 def campaign_notice(task: Task) -> str:
-    """Explain the rules for a campaign's change; empty for other tasks."""
     if (quota := task.terms.quota) is None:
         return ""
     consequence = "never lands" if quota.forbids_silencing else "is sent back, and reported to the user"
@@ -78,7 +76,6 @@ def campaign_notice(task: Task) -> str:
 
 
 def services_message(task: Task) -> str:
-    """Name the servers that run in the agent's sandbox; empty if there are none."""
     if not task.services:
         return ""
     names = ", ".join(variables_of(task.services))
@@ -110,7 +107,6 @@ def follow_up_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) 
 
 
 def user_messages(sent: Sequence[UserMessage]) -> str:
-    """Pass on the user's messages; empty if there are none."""
     advice = f"Act on this, and finish the task. To reply, begin your final message with '{ANSWER}:'."
     return "\n\n".join((*map(str, sent), advice)) if sent else ""
 
@@ -148,7 +144,6 @@ def _describe_changes(conflicts: Mapping[str, str], changes: Mapping[str, str]) 
 
 
 def conflict_message(conflicts: Mapping[str, str]) -> str:
-    """Ask the agent to resolve the files that could not be merged."""
     locks = tuple(filter(is_lock_file, conflicts))
     advice = f" Don't merge {listed(locks)} by hand: {REGENERATE}." if locks else ""
     return (
@@ -185,7 +180,6 @@ def red_head_message(command: str, output: str, cause: str) -> str:
 
 
 def loop_message(repeated: str) -> str:
-    """Ask an agent to leave a loop."""
     return (
         f"You have repeated {repeated}\nThat is no progress, and you will be stopped if you go on. Try "
         "another way, or end and say what keeps you from the task. If you are waiting for something, put a "
@@ -194,17 +188,14 @@ def loop_message(repeated: str) -> str:
 
 
 def denied_message(denied: Sequence[str]) -> str:
-    """Name the files and commands that the agent was not allowed to use."""
     return f"The settings do not allow you to use {listed(denied)}. Do the task in another way."
 
 
 def outside_message(paths: Sequence[str], task: Task, work: EditWork) -> str:
-    """Ask the agent to take back its edits outside the task's files."""
     return f"The task does not allow to change {listed(paths)}. {_scope(task, work)} Take these edits back."
 
 
 def protected_message(named: str) -> str:
-    """Ask the agent to take back its edits of protected files."""
     return (
         f"The user has protected these paths, so no change of them can land: {named}. Put them back as they "
         "were, and do the task without changing them."
@@ -212,7 +203,6 @@ def protected_message(named: str) -> str:
 
 
 def markers_message(named: str) -> str:
-    """Ask the agent to resolve the conflicts that it has left in its files."""
     return (
         f"These files hold a conflict marker: {named}. Resolve the conflicts, and leave no marker. If the "
         f"lines belong there, as in a fixture, end with a line that begins with '{INTENDED}'."
@@ -220,7 +210,6 @@ def markers_message(named: str) -> str:
 
 
 def set_aside_message(paths: Sequence[str]) -> str:
-    """Ask the agent to decide about its versions of files that could not be merged."""
     return (
         f"These are your versions of files that conflict with the work of others: {listed(paths)}. Move each "
         "to the place where it belongs, or delete it."
@@ -228,7 +217,6 @@ def set_aside_message(paths: Sequence[str]) -> str:
 
 
 def too_large_message(excess: str) -> str:
-    """Ask the agent to bring its edits within the limits of a proposal."""
     return (
         f"Your edits are too large to be taken: {excess}. Remove or ignore the files that the task doesn't "
         "need, such as what a program has generated or downloaded. If the task needs all of them, leave "
@@ -254,7 +242,6 @@ def secret_message(named: str) -> str:
 
 
 def side_work_message(named: str) -> str:
-    """Ask the agent to apply or discard the work in its stashes and other branches."""
     return (
         f"Only the files of your working tree are taken, and they lack these edits: {named}. Apply those "
         "that the task needs. Then remove each of these stashes and branches, with `git stash drop` or "
@@ -276,7 +263,6 @@ def unseen_files_message(ignored: Sequence[str], untracked: Sequence[str]) -> st
 
 
 def no_change_message() -> str:
-    """Ask an agent that has changed nothing to do the task, or to give a reason."""
     return (
         "You have changed no file; those that git ignores don't count, unless you add them with `git add "
         "--force`. Do the task; if it needs no change, end with a line that says "
@@ -311,6 +297,5 @@ def with_reasons(files: Mapping[str, str]) -> Sequence[str]:
 
 
 def listed(paths: Sequence[str]) -> str:
-    """Join paths for a sentence, and count those beyond the limit."""
     more = f" and {len(paths) - MAX_LISTED} more" if len(paths) > MAX_LISTED else ""
     return ", ".join(paths[:MAX_LISTED]) + more

@@ -167,7 +167,6 @@ def _filled(text: str, values: Mapping[str, str]) -> str:
 
 @cache
 def presets() -> Mapping[str, Preset]:
-    """Return the presets that ship, by name."""
     text = files(__package__).joinpath("presets.toml").read_text()
     return decoding.convert(tomllib.loads(text), dict[str, Preset])
 

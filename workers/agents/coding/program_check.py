@@ -69,6 +69,5 @@ def _subcommand(preset: Preset) -> tuple[str, ...]:
 
 
 def _options(preset: Preset) -> set[str]:
-    """Return the long options that its command lines may have."""
     words = (*preset.argv, *preset.choose, *preset.resume)
     return {word.partition("=")[0] for word in words if word.startswith("--")}

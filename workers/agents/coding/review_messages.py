@@ -28,7 +28,6 @@ MAX_INLINE_BYTES = 24_000
 def review_message(
     task: Task, work: ReviewWork, instructions: str, change: WholeChange, vote_path: str
 ) -> str:
-    """Return the task of a reviewer or an arbiter."""
     parts = [
         instructions,
         f"Review a change that another agent has made. Your role is {task.role}. Look above all for: "
@@ -54,7 +53,6 @@ def review_message(
 def tester_message(
     task: Task, instructions: str, change: WholeChange, writes: Sequence[str], check: str
 ) -> str:
-    """Return the task of a tester."""
     parts = (
         instructions,
         "Write tests for a change that another agent has made. Test what the author was asked for, in the "
@@ -84,7 +82,6 @@ def _if_short(text: str) -> str:
 
 
 def edited_message(paths: Sequence[str], vote_path: str) -> str:
-    """Ask a reviewer to vote on the change as it was given."""
     return (
         f"Your approval does not count, because you have changed {listed(paths)}. Your edits will not land. "
         "If the change needs them, reject it and describe them. Otherwise undo your own edits and keep the "
@@ -93,7 +90,6 @@ def edited_message(paths: Sequence[str], vote_path: str) -> str:
 
 
 def no_test_message(paths: Sequence[str], writes: Sequence[str]) -> str:
-    """Ask a tester to take back the edits that add no tests."""
     return (
         f"Undo your own edits of {listed(paths)}, and keep the author's (~/{DIFF_FILE}). You may delete "
         f"nothing, and add or edit only files that match {listed(writes)}."

@@ -30,7 +30,6 @@ class Subscription:
 
 
 def uses_subscription(role: Role) -> bool:
-    """Return whether a role's agent gets the token of a subscription, or a login."""
     options = role.options
     return role.provider == CODING_AGENT and ("login" in options or options.get("key") in SUBSCRIPTIONS)
 

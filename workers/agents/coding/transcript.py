@@ -35,7 +35,6 @@ class Transcript:
         self._pending: deque[tuple[EntryKind, str]] = deque(maxlen=MAX_PENDING)
 
     def add(self, kind: EntryKind, text: str) -> None:
-        """Record a text."""
         # The final cut follows the redaction, which would not recognise half a secret.
         self._pending.append((kind, text[: 2 * MAX_ENTRY_CHARS]))
 

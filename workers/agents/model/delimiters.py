@@ -46,12 +46,10 @@ class Delimited:
 
 
 def opens(line: str) -> bool:
-    """Return whether a block begins on the line."""
     return _OPEN.match(line) is not None
 
 
 def closes(line: str) -> bool:
-    """Return whether a block ends on the line."""
     return _CLOSE.match(line) is not None
 
 
@@ -105,7 +103,6 @@ class _Mark(NamedTuple):
 
 
 def _marks(lines: Sequence[str]) -> list[_Mark]:
-    """Return the delimiters among the lines."""
     marks: list[_Mark] = []
     for i, line in enumerate(lines):
         if line.startswith("=======") and (divides := _DIVIDER.match(line)):

@@ -31,7 +31,6 @@ def _clipped(item: str) -> str:
 
 
 def file_part(title: str, file: SeenFile) -> str:
-    """Format a whole file."""
     if file.content is None:
         return f"{title}: {file.path} (there is no such file)"
     text = decode(file.content)

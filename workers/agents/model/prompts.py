@@ -195,7 +195,6 @@ def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
 
 
 def again(flaws: Sequence[Mismatch]) -> str:
-    """Ask the model to correct the flaws of its reply."""
     return (
         f"Nothing of your answer was applied:\n\n{_listed(flaws)}\n\n"
         "Give the whole answer again, corrected, in the same format."

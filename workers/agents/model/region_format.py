@@ -113,7 +113,6 @@ def _has_fence(merge: PartialMerge, number: int) -> bool:
 
 
 def parse(reply: str) -> Filling:
-    """Read the resolutions of regions from a reply."""
     if len(reply) > MAX_REPLY_CHARS:
         return Filling(flaws=(f"The reply is over {MAX_REPLY_CHARS} characters long.",))
     answer = answer_of(reply, partial(_item, BlockReader()))

@@ -87,7 +87,6 @@ class ReplyAnswer(Generic[T]):
 
     @property
     def items(self) -> tuple[T, ...]:
-        """The items alone."""
         return tuple(part.item for part in self.parts if part.item is not None)
 
     @property

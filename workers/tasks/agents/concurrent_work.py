@@ -22,7 +22,6 @@ BRANCH_TITLE = "The branch has changed since the work began"
 
 
 def steps_of(changes: Iterable[Change]) -> list[HistoryStep]:
-    """Return the files of each change."""
     return [HistoryStep(change.number, change.files) for change in changes]
 
 

@@ -19,9 +19,7 @@ class TaskAgent(Protocol):
     A method returns None if another worker has finished the round in the meantime.
     """
 
-    async def edit(self, task: Task, work: EditWork) -> Proposed | None:
-        """Edit files towards the task's goal."""
-        ...
+    async def edit(self, task: Task, work: EditWork) -> Proposed | None: ...
 
     async def review(self, task: Task, work: ReviewWork, held: HeldChange | None) -> Proposed | None:
         """Vote on a held proposal. If there is none, vote on the landed changes of the task's file."""
@@ -35,9 +33,7 @@ class TaskAgent(Protocol):
         """Write the tests of a file whose changes have landed."""
         ...
 
-    async def plan(self, task: Task, work: PlanWork) -> Proposed | None:
-        """Split the job's goal into tasks."""
-        ...
+    async def plan(self, task: Task, work: PlanWork) -> Proposed | None: ...
 
     async def close(self) -> None:
         """Release connections and processes."""

@@ -29,7 +29,6 @@ class CheckSetup:
 
     @classmethod
     def of_task(cls, task: Task, check: ProjectCheck = "", check_report: str = "") -> Self:
-        """Return the setup in which a task runs a check."""
         return cls(
             check=check,
             prepare=task.prepare,
@@ -42,7 +41,6 @@ class CheckSetup:
 
     @classmethod
     def of_gate(cls, base: Base) -> Self:
-        """Return the setup of a workspace's gate."""
         gate = base.gate
         assert gate is not None, "the workspace has a gate"
         return cls(

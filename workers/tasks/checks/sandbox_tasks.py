@@ -128,13 +128,11 @@ class SandboxTasks:
             return self.propose(task, head, await _compare(run, tree, baselines, commands))
 
     async def check(self, task: Task, work: CheckWork) -> Proposed:
-        """Run a preflight, or a job's last check."""
         tree = await self._snapshots.read(task.workspace, await self._head(task))
         async with self.recording(task) as log:
             return self.propose(task, tree.number, await _check(self._commands(task, log), task, work, tree))
 
     async def find(self, task: Task, work: FindWork) -> Proposed:
-        """Run a campaign's finder, and make tasks of its problems."""
         head, is_last = await self._head(task), work.published != UNKNOWN_SNAPSHOT
         tree = await self._snapshots.read(task.workspace, work.published if is_last else head)
         seconds = task.deadline_seconds * 2 / 3

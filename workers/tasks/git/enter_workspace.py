@@ -181,7 +181,6 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
 
 
 def _canonical_name(repository: str) -> str:
-    """Return the canonical spelling of a repository's name."""
     location = locate(repository)
     if isinstance(location, Local):
         return str(location.path.resolve()).removesuffix("/.git")

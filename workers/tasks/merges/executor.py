@@ -136,7 +136,6 @@ class MergeTasks(Executor):
 
 
 def intents_of(changes: Sequence[Change], path: str) -> tuple[Intent, ...]:
-    """Return the intents of a file's latest changes."""
     intents = [
         Intent(change.role, change.summary)
         for change in changes

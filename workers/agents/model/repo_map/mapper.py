@@ -47,9 +47,7 @@ class MapStore(Protocol):
         """Return the map that this round of a task was shown."""
         ...
 
-    async def put(self, task: Task, whole: RepoMap) -> None:
-        """Keep it."""
-        ...
+    async def put(self, task: Task, whole: RepoMap) -> None: ...
 
 
 class RedisMaps(MapStore):

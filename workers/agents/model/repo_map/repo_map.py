@@ -67,7 +67,6 @@ class MapExcerpt:
 
 
 def budget(options: Mapping[str, str]) -> int:
-    """Return the tokens that a role's options allow for its map."""
     return int(options.get("map_tokens", DEFAULT_TOKENS))
 
 

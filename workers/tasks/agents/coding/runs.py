@@ -78,7 +78,6 @@ class Tools:
 
     @property
     def held(self) -> HeldProposals:
-        """The reader of held proposals."""
         return HeldProposals(self.checkouts.files, self.records)
 
 

@@ -36,12 +36,10 @@ def find_cause(output: str) -> str:
 
 
 def find_failed_tests(output: str) -> list[str]:
-    """Return the tests that an output reports as failed."""
     return list(dict.fromkeys(match[1] for match in _matches(_FAILED_TESTS, _unmarked_lines(output))))
 
 
 def describe_failed(tests: Sequence[str]) -> str:
-    """Name the first of some failed tests."""
     names = [shorten(test, MAX_CAUSE_CHARS // 2) for test in tests[:NAMED_TESTS]]
     shown = max(count for count in range(1, NAMED_TESTS + 1) if len("".join(names[:count])) <= 200)
     return f"{first_names([*names, *tests[NAMED_TESTS:]], shown)} failed"

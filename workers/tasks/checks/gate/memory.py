@@ -60,7 +60,6 @@ class CheckMemory:
             self.runs[tree] = []
 
     def runs_on(self, prefix: int) -> list[CheckRun]:
-        """Return the runs on a prefix of the stack."""
         return self.runs[self.trees[prefix]]
 
     def arguments_for(self, tests: Iterable[str]) -> tuple[str, ...]:
@@ -70,7 +69,6 @@ class CheckMemory:
         return tuple(arguments) if all(arguments) else ()
 
     def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
-        """Remember a run."""
         self.runs_on(prefix).append(run)
         if run.has_passed and not run.tests:
             self.slowest_pass = max(seconds, run.seconds, self.slowest_pass or 0.0)

@@ -56,7 +56,6 @@ class RecordedChecks:
                 logger.warning("the end of a check of workspace %s was not recorded: %r", head.name, error)
 
     async def write(self, workspace: str, record: GateRecord) -> None:
-        """Write a record about a workspace's gate."""
         await self.writer.append(self.writer.ownerless(workspace, "", record))
 
     def clean(self, output: str) -> str:

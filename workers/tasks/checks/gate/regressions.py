@@ -18,7 +18,6 @@ class Regressions:
 
     @property
     def names(self) -> frozenset[str]:
-        """All of them."""
         return self.failed | self.lost
 
 

@@ -51,5 +51,4 @@ FAILED_HOOK = re.compile(r"^(?:- hook id:| *[✗✖🥊]) +(?!\d+ failed)(.+?)(?
 
 
 def manager_of(hooks: str) -> HookManager:
-    """Return the commands for a job's `hooks`, which names a manager or is a command itself."""
     return MANAGERS.get(hooks, HookManager(hooks))

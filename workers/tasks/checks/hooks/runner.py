@@ -119,7 +119,6 @@ class HookRunner:
         return f"Hooks: {self.hooks!r} runs on each agent's changed files"
 
     def warning(self, obstacle: str) -> str:
-        """Return the sentence for hooks that can't run."""
         return f"the hooks can't run, so changes land without {self.hooks!r}: {obstacle}"
 
     async def _obstacle_without_change(self, tree: SnapshotTree) -> str:

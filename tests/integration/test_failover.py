@@ -114,4 +114,4 @@ def test_a_refusal_and_made_up_edits_go_to_the_next_and_wrong_keys_end_the_job_a
     assert (len(pair.first.asked), len(pair.second.asked)) == (4, 3), "no retries"
     assert "key is not accepted" in job["reason"]
     log = pair.fleet["editor"].log()
-    assert log.count("does not take our calls") == 1 and KEY not in log
+    assert log.count("refuses calls, failing over") == 1 and KEY not in log

@@ -138,7 +138,7 @@ def test_what_cannot_be_shared_is_reported(tmp_path):
     assert not files
     assert [problem.split(": ")[1].split(".")[0] for problem in problems] == [
         "No such file or directory",
-        "it is no regular file",
+        "it is not a regular file",
         "it is over 256 kB",
     ]
 

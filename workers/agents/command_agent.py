@@ -136,7 +136,7 @@ class CommandAgent(Agent):
             output = decoding.from_json(out, type=ProgramAnswer)
         except msgspec.MsgspecError as error:
             note = f" (stderr: {tail})" if tail else ""
-            raise AgentError(f"{self._argv[0]}: its output is no answer: {error}{note}") from error
+            raise AgentError(f"{self._argv[0]}: its output is not a valid answer: {error}{note}") from error
         if output.error:
             raise AgentError(f"{self._argv[0]}: {output.error}", retryable=output.retryable)
         if context.change is not None and output.approved and output.edits:

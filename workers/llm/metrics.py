@@ -19,7 +19,7 @@ class ModelMetrics:
 
         self.spent = counter(
             "model_spent_usd",
-            "Dollars by role and model: as told by the server, or assumed if usage or price is not known",
+            "Dollars by role and model: reported by the server (told), or assumed for lack of usage or price",
             *("role", "model", "how"),
         )
         self.tokens = counter(
@@ -28,11 +28,11 @@ class ModelMetrics:
             *("role", "model", "kind"),
         )
         self.calls = counter("model_calls", "HTTP requests to models, by outcome", "model", "outcome")
-        self.seconds = histogram("model_call_seconds", "Seconds of one request to a model")
+        self.seconds = histogram("model_call_seconds", "Duration of a request to a model, in seconds")
         self.line_seconds = histogram("rate_limit_wait_seconds", "Seconds that a request waited for its turn")
         self.replies = counter(
             "recorded_replies",
-            "Calls answered from a recorded reply (hit) or by another's call (wait), made (miss), or made "
+            "Calls answered from a recorded reply (hit) or by an equal call (wait), made (miss), or made "
             "without Redis (away)",
             "how",
         )
@@ -40,14 +40,14 @@ class ModelMetrics:
             self.replies.labels(how)
         self.kept = counter(
             "kept_calls",
-            "Copies of calls: kept, kept without a text that is too_large, dropped as there were too many at "
+            "Stored calls: kept, kept without an oversized text (too_large), dropped due to too many at "
             "once, or not kept without Redis (away)",
             "how",
         )
         self.flaws = counter("answer_flaws", "Answers of models that were not accepted, by flaw", "flaw")
         self.failovers = counter(
             "provider_failovers",
-            "Tasks for which the next provider was asked, and why",
+            "Failovers to the next provider, by cause",
             *("provider", "following", "why"),
         )
         self.left_out = counter(

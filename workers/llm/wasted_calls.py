@@ -28,7 +28,7 @@ class MovedCalls:
     def __init__(self, registry: CollectorRegistry) -> None:
         self._calls = Counter(
             "convoy_moved_calls",
-            "Calls whose files changed meanwhile, by what the job's on_move had them do",
+            "Calls whose files changed meanwhile, by the action that the job's on_move chose",
             ["role", "policy"],
             registry=registry,
         )

@@ -66,8 +66,8 @@ def check_codemod(role: Role) -> None:
         if family == "ruff":
             _check_codes(f"{field}.rules", codes, target)
     except OSError as error:
-        reason = f"ruff can't be asked about its options: {error}"
-        remedy = "See that `ruff --version` works in the environment of this process"
+        reason = f"ruff can't be run to check the options: {error}"
+        remedy = "Check that `ruff --version` works in the environment of this process"
         raise BadInput(f"roles.{role.name}.provider", reason, remedy) from error
 
 
@@ -76,14 +76,14 @@ def _check_target(field: str, target: str) -> None:
     if refusal:
         known = re.search(r"\[possible values: ([^\]]+)\]", refusal)
         remedy = f"Use one of: {known[1]}" if known else f"Write it as ruff does, such as {DEFAULT_TARGET}"
-        raise BadInput(field, f"{target!r} is no version of Python that ruff knows", remedy)
+        raise BadInput(field, f"{target!r} is not a Python version that ruff knows", remedy)
 
 
 def _check_codes(field: str, codes: str, target: str) -> None:
     # A code that begins with a dash would be an argument of its own.
     odd = [code for code in codes.split(",") if not re.fullmatch(r"\w[\w-]*", code)]
     if odd:
-        reason = f"{odd[0]!r} is no rule's code"
+        reason = f"{odd[0]!r} is not a rule code"
         raise BadInput(field, reason, "Separate codes by commas, without spaces: ruff:UP,I")
     refusal = _refusal(codes, target)
     if refusal:
@@ -91,7 +91,7 @@ def _check_codes(field: str, codes: str, target: str) -> None:
             refusal.splitlines()[-1].strip().removeprefix("Cause: ").partition(" in `select`")[0].rstrip(".")
         )
         remedy = f"Use codes of ruff's rules, or what they begin with: {', '.join(('ALL', *_prefixes()))}"
-        raise BadInput(field, f"ruff does not take {codes!r}: {says}", remedy)
+        raise BadInput(field, f"ruff does not accept {codes!r}: {says}", remedy)
 
 
 @lru_cache(maxsize=1_000)

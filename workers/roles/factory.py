@@ -75,7 +75,7 @@ def make_agent(
     for place, entry in role.by_provider():
         name = server_of(entry)
         if name in (choice.name for choice in choices):
-            raise BadInput(place, f"{name} is asked before this already", "Name each provider and model once")
+            raise BadInput(place, f"{name} is already listed earlier", "Name each provider and model once")
         with _naming_field(role, place):
             agent = _agent(entry, credentials, wrap, count, measure)
         choices.append(Choice(name, entry.provider, entry.model, agent))
@@ -276,7 +276,7 @@ def _check_options(role: Role, known: Mapping[str, tuple[str, str]]) -> None:
             options = ", ".join(sorted(known.keys() - {"cloud"}))
             raise BadInput(
                 field,
-                f"{name!r} is no option of the provider {role.provider!r}",
+                f"{name!r} is not an option of the provider {role.provider!r}",
                 f"Its options are: {options}",
             )
         pattern, remedy = known[name]
@@ -375,7 +375,7 @@ def _load(group: str, name: str, field: str) -> Callable[..., Any]:
     points = entry_points(group=group)
     if name not in points.names:
         known = ", ".join((*(BUILTIN_PROVIDERS if group == PROVIDERS_GROUP else ()), *sorted(points.names)))
-        raise BadInput(field, f"{name!r} is not known", f"Known are: {known or 'none'}")
+        raise BadInput(field, f"{name!r} is not known", f"Available: {known or 'none'}")
     try:
         loaded: Callable[..., Any] = points[name].load()
     except Exception as error:

@@ -174,7 +174,7 @@ def _check_name(name: str, field: str) -> None:
     check_role(name)
     if name in TAKEN:
         remedy = f"Choose another name than {', '.join(sorted(TAKEN))}"
-        raise BadInput(field, f"{name!r} is a name of convoy's own", remedy)
+        raise BadInput(field, f"{name!r} is a reserved name", remedy)
 
 
 def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) -> Role:
@@ -202,7 +202,7 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
         prompt = _read_file(directory / entry.prompt_file, f"{field}.prompt_file")
     if entry.concurrency is not None and not 1 <= entry.concurrency <= MAX_CONCURRENCY:
         reason = f"{entry.concurrency} is not between 1 and {MAX_CONCURRENCY}"
-        raise BadInput(f"{field}.concurrency", reason, "Give the tasks in flight in one process")
+        raise BadInput(f"{field}.concurrency", reason, "Give the number of tasks that one process runs at once")
     moved = entry.provider is not None and entry.provider != former.provider
     overrides = {
         "description": entry.description,

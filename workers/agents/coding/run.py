@@ -207,7 +207,7 @@ class AgentRun:
             if self.calls.failure is not None:
                 raise self.calls.failure
             if turn.is_stuck:
-                reason = f"nothing came from it for {program.stuck_seconds:.0f} s"
+                reason = f"it has printed nothing for {program.stuck_seconds:.0f} s"
                 raise AgentError(f"{program.preset.title} is stuck: {reason}", retryable=True)
             if not turn.pending and failure_of(program.preset, ended) is None:
                 self.inbox.delivered = self.inbox.taken

@@ -209,7 +209,7 @@ class ModelAgent(Agent):
                 reason = f"the answer was cut off at the limit of {limit} tokens, in {tries} tries"
                 return Unusable(Unusability.TRUNCATED, f"{reason} (the role's option max_output_tokens)")
             case EditFlaw.EMPTY:
-                return Unusable(Unusability.EMPTY, f"the model said nothing, in {tries} tries")
+                return Unusable(Unusability.EMPTY, f"the model's reply was empty, in {tries} tries")
         if repeated:
             return Unusable(Unusability.REPEATED, f"the model gave the same wrong answer twice: {reasons}")
         return Unusable(Unusability.FLAWED, f"no usable answer in {tries} tries: {reasons}")

@@ -52,4 +52,4 @@ def _is_query(target: str) -> bool:
 
 
 def _no_registry(origin: WebOrigin) -> str:
-    return f"'{origin}' was refused: it is no known package registry. Add it to CONVOY_SANDBOX_MIRRORS"
+    return f"'{origin}' was refused: it is not a known package registry. Add it to CONVOY_SANDBOX_MIRRORS"

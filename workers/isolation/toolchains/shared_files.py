@@ -96,7 +96,7 @@ def place_files(files: Iterable[SharedFile], clone: str) -> Mapping[str, SharedF
 def _read(name: str, source: str) -> SharedFile:
     about = os.stat(source)
     if not stat.S_ISREG(about.st_mode):
-        raise ValueError("it is no regular file")
+        raise ValueError("it is not a regular file")
     if about.st_size > MAX_SHARED_BYTES:
         raise ValueError(f"it is over {MAX_SHARED_BYTES // 1024} kB")
     folder, base = os.path.split(source)  # the file itself may be a symlink that leads out of the clone

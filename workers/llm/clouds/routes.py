@@ -65,7 +65,7 @@ def model_in(body: bytes) -> str:
         return ""
     model = decoding.from_json(_fields(body).get("model", b"null"))
     if not isinstance(model, str) or not _MODEL.fullmatch(model) or ".." in model:
-        raise BadInput("model", f"{model!r} is no id of a model", "Use the id that the cloud lists")
+        raise BadInput("model", f"{model!r} is not a model id", "Use the id that the cloud lists")
     return model
 
 

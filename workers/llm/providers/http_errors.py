@@ -102,7 +102,7 @@ def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> 
     """Convert a connection error to a failure."""
     is_sent = NEVER_SENT.isdisjoint(type(one).__name__ for one in (error, error.__cause__))
     if is_timeout:
-        reason = f"{provider}: the connection timed out, or stood still for too long"
+        reason = f"{provider}: the connection timed out, or stalled for too long"
         return CallFailed(Failure.TIMEOUT, reason, is_sent=is_sent)
     reason = f"{provider}: the connection failed: {_cause(error)}"
     return CallFailed(Failure.CONNECTION, reason, is_sent=is_sent)

@@ -118,7 +118,7 @@ def access_of(role: Role, credentials: Credentials) -> ServerAccess:
     if needs_key and not (key or token or lines or source):
         raise BadInput(f"{place}.provider", f"there is no key {name!r} for {role.provider!r}", remedy)
     if not re.fullmatch(r"[!-~]*", key + token):  # the HTTP client would quote it in its error
-        reason = f"the key {name!r} has characters that no key has, such as spaces or typographic quotes"
+        reason = f"the key {name!r} has invalid characters, such as spaces or typographic quotes"
         raise BadInput(f"{place}.provider", reason, remedy)
     headers = {
         **key_headers(role.provider, key),

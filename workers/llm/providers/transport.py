@@ -40,7 +40,7 @@ async def request_to(server: str, seconds: float) -> AsyncIterator[None]:
 
 def malformed(server: str, error: Exception) -> CallFailed:
     """Return the failure for an error while a reply was read. Nothing validates replies before that."""
-    reason = f"{server}: the reply has not the API's shape: {error}"
+    reason = f"{server}: the reply does not match the API's format: {error}"
     return CallFailed(Failure.GARBLED, reason[:MAX_CAUSE_CHARS])
 
 

@@ -292,7 +292,7 @@ class BudgetMeter(Meter):
     @override
     async def begin(self, estimate: Callable[[float], Amounts]) -> None:
         if not covers(self._held.worst, self.spent + self._attempt):
-            reason = "what is held for the call does not pay for another attempt"
+            reason = "the call's reservation does not cover another attempt"
             raise Unavailable("budget", reason, "The task is retried", retry_within=WAIT_SECONDS)
         self._running = estimate
         if self._has_begun:

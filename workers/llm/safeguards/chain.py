@@ -217,7 +217,7 @@ class Chain:
         if switch.why in _FINAL and (switch.name, switch.why) not in self._said:
             self._said.add((switch.name, switch.why))
             logger.warning(
-                "%s does not take our calls, so %s is asked: %s", switch.name, switch.following, switch.reason
+                "%s refuses calls, failing over to %s: %s", switch.name, switch.following, switch.reason
             )
 
     def _waited(self, model: str) -> Callable[[float], None]:
@@ -263,9 +263,9 @@ class Chain:
             self._is_shared = shared
             self.metrics.shared.set(shared)
             if shared:
-                logger.warning("breakers and rates are the fleet's again")
+                logger.warning("Redis is available again: using the fleet's circuit breakers and rate limits")
             else:
-                logger.warning("Redis is away: this process goes by its own breakers and rates")
+                logger.warning("Redis is unavailable: using local circuit breakers and rate limits")
 
 
 def breaker_limits(role: Role) -> BreakerLimits:

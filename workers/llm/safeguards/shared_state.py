@@ -110,7 +110,7 @@ class RedisCells(Cells[S]):
                 if is_done:
                     return answer
                 await asyncio.sleep(random.random() * 0.002 * min(attempt, 10))
-        raise Unavailable("Redis", f"{key} changes faster than it can be changed", "Try again")
+        raise Unavailable("Redis", f"{key} could not be updated: too many concurrent updates", "Try again")
 
     async def _try(self, key: str, change: "Change[S, R]") -> tuple[bool, R]:
         """Try a change once. The first result is False after a concurrent write."""

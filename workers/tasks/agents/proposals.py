@@ -90,7 +90,7 @@ def expect(kind: type[A], answer: Answer, task: Task) -> A:
         AgentError: it is of another kind.
     """
     if not isinstance(answer, kind):
-        raise AgentError(f"{type(answer).__name__} is no answer to {type(task.work).__name__}")
+        raise AgentError(f"{type(answer).__name__} is not an answer to {type(task.work).__name__}")
     return answer
 
 

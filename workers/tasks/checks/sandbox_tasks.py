@@ -89,7 +89,7 @@ class SandboxTasks:
         tree = await self._snapshots.read(task.workspace, seen.number)
         test = seen.files[task.path].content
         if test is None:
-            raise AgentError(f"{task.path} is not there any more", retryable=True)
+            raise AgentError(f"{task.path} no longer exists", retryable=True)
         command = work.command.replace("{python}", "python3").replace("{path}", shlex.quote(task.path))
         activate = 'PATH="$PWD/.venv/bin:$PATH"'
         if task.directory:  # `prepare` starts there, but the path of a test counts from the top

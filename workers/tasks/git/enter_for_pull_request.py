@@ -37,7 +37,7 @@ async def enter_for_pull_request(
     tip = await asyncio.to_thread(branch_tip, remote.source, view.base.branch)
     for commit in dict.fromkeys(filter(None, (entered.commit, tip))):
         await remote.check_branch(view, commit)
-    only_pushed = "; the remote is on no forge with a token, so the branch will only be pushed"
+    only_pushed = "; the remote is not on a forge with a token, so the branch will only be pushed"
     start = entered.start + only_pushed * (remote.forge is None)
     return Entered(await remote.access.view(view.name), start, entered.commit)
 

@@ -29,7 +29,7 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 _PROJECTION_SECONDS = 60.0
 _MAX_PROBLEM_CHARS = 9_500
-_NO_FORGE = "the host is no forge with a token, so the branch was only pushed"
+_NO_FORGE = "the host is not a forge with a token, so the branch was only pushed"
 
 
 class Description(Protocol):

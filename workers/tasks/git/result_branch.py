@@ -72,7 +72,7 @@ def _check_not_reset(source: Source, view: WorkspaceView, known: Published, tip:
     if known.commit not in repo or not is_merged(repo, known.commit, tip):
         short = known.commit[:12]
         reason = f"{base.branch!a} no longer contains {short}, which was published"
-        remedy = f"Restore it (git branch -f {base.branch} {short}), or delete it to have it written anew"
+        remedy = f"Restore it (git branch -f {base.branch} {short}), or delete it to have it recreated"
         raise BadInput("branch", reason, remedy)
 
 

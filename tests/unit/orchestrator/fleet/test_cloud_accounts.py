@@ -164,7 +164,7 @@ def test_an_agent_changes_neither_guardrail_nor_tier_nor_path(configure):
     )
     own = {"X-Amzn-Bedrock-GuardrailVersion": "DRAFT", "X-Amzn-Bedrock-Service-Tier": "priority"}
     assert [v for k, v in sent(configured, headers=own).headers.items() if k.startswith("x-amzn")] == ["1"]
-    with pytest.raises(CallFailed, match="no id of a model"):
+    with pytest.raises(CallFailed, match="not a model id"):
         sent(configured, "m/../../guardrails")
 
 

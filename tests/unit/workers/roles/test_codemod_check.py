@@ -41,7 +41,7 @@ def test_codes_that_ruff_does_not_know_are_told_with_those_that_it_knows(codes: 
 @pytest.mark.parametrize("codes", ["UP, I", "UP,", "-h", ",", "UP\0"])
 def test_what_is_no_code_is_not_handed_to_ruff(codes: str) -> None:
     bad = refusal(role(f"ruff:{codes}"))
-    assert bad.field == "roles.own.options.rules" and "is no rule's code" in bad.reason and bad.remedy
+    assert bad.field == "roles.own.options.rules" and "is not a rule code" in bad.reason and bad.remedy
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ def test_what_is_no_version_is_not_handed_to_ruff(target: str) -> None:
 
 def test_an_unknown_option_is_told_with_the_known_ones() -> None:
     bad = refusal(role("ruff:UP", foo="1"))
-    assert bad.field == "roles.own.options.foo" and bad.reason.startswith("'foo' is no option")
+    assert bad.field == "roles.own.options.foo" and bad.reason.startswith("'foo' is not an option")
     assert bad.remedy == "Its options are: rules, target_version"
 
 

@@ -99,7 +99,7 @@ def test_a_missing_key_is_named(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("key", ["“sk-1”", "sk-1 sk-2", "sk-1\nsk-2"])
 def test_a_key_that_http_can_not_send_is_refused_and_not_quoted(key: str, tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="characters that no key has") as caught:
+    with pytest.raises(BadInput, match="has invalid characters") as caught:
         coding_agent(role("claude-code", program(tmp_path, "")), {"anthropic": key})
     assert "sk-1" not in str(caught.value)
 

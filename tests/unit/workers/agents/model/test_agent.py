@@ -187,7 +187,7 @@ OTHER_WORDS = BAD.replace("SUMMARY: two", "SUMMARY: I tried again\n\nHere it is:
         ((BAD, OUTSIDE, BAD), Unusability.REPEATED, "same wrong answer twice", 3),
         (("Done!", "Done!"), Unusability.REPEATED, "neither a block", 2),
         (("Done!", "Done, I said.", "Really."), Unusability.FLAWED, "no usable answer in 3 tries", 3),
-        (("", ""), Unusability.EMPTY, "said nothing, in 2 tries", 2),
+        (("", ""), Unusability.EMPTY, "reply was empty, in 2 tries", 2),
         ((("", Stop.TOOLS), ("", Stop.TOOLS)), Unusability.REPEATED, "twice: The reply calls a tool", 2),
         (
             tuple((f"a.py\n<<<{i}", Stop.TRUNCATED) for i in range(3)),

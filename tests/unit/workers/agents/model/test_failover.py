@@ -242,7 +242,7 @@ def test_a_task_waits_for_an_open_breaker_unless_another_one_answered(second: St
             "a: bad key; b: the model refused: No.",
         ),
         ((always(BAD), always(DOWN)), True, "(?s)a: the model gave the same wrong answer twice.*b: 500"),
-        ((always(""), always(BAD)), False, "a: the model said nothing.*b: the model gave the same"),
+        ((always(""), always(BAD)), False, "a: the model's reply was empty.*b: the model gave the same"),
     ],
 )
 def test_when_nobody_can_the_task_fails_and_says_what_each_did(
@@ -322,8 +322,8 @@ def test_failovers_are_counted_and_a_key_that_is_wrong_is_said_once(caplog: pyte
         for why in ("key", "key", "server", "quota", "key"):
             chain.switched(Switch("openai:m", "anthropic:n", why, f"no {why}"))
     assert [record.getMessage() for record in caplog.records] == [
-        "openai:m does not take our calls, so anthropic:n is asked: no key",
-        "openai:m does not take our calls, so anthropic:n is asked: no quota",
+        "openai:m refuses calls, failing over to anthropic:n: no key",
+        "openai:m refuses calls, failing over to anthropic:n: no quota",
     ]
     labels = {"provider": "openai:m", "following": "anthropic:n", "why": "key"}
     assert registry.get_sample_value("convoy_provider_failovers_total", labels) == 3

@@ -333,7 +333,7 @@ class _Program(asyncio.SubprocessProtocol):
             self.ended.set_result(None)
 
     def kill(self) -> None:
-        """Kill it with its whole process group."""
+        """Kill the program with its whole process group."""
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
 

@@ -143,10 +143,10 @@ class Agent(Protocol):
         """Answer a task. Cancelling the call ends whatever it started.
 
         Raises:
-            AgentError: the task can't be done; `retryable` says whether trying again may help.
+            AgentError: the task can't be done; `retryable` is true if a retry may help.
         """
         ...
 
     async def close(self) -> None:
-        """Give up connections and processes."""
+        """Release connections and processes."""
         ...

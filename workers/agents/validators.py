@@ -1,8 +1,8 @@
 """Checks answers of agents before they count.
 
-A validator says what is wrong with an answer, in words that its model can act on. It never
-repairs one. The standard ones refuse what a model makes up: files outside the task, emptied
-files, definitions that are gone. A role may add its own (option `validators`).
+A validator describes the flaws of an answer so that a model can act on them. It never repairs an answer. The
+standard ones refuse typical mistakes of models: files outside the task, emptied files and lost definitions. A
+role may add its own (option `validators`).
 """
 
 import ast
@@ -27,7 +27,7 @@ from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 DROPPED = "DROPPED:"
 """Marks a summary whose answer leaves something out on purpose."""
-_SAY_SO = f"Bring it in, or write {DROPPED} and the reason into the summary."
+_KEEP_OR_DROP = f"Bring it in, or write {DROPPED} and the reason into the summary."
 MAX_NAMES = 20
 """Names that one objection lists."""
 _ANSWERS: Mapping[RoleKind, type[Answer]] = {
@@ -39,7 +39,7 @@ _ANSWERS: Mapping[RoleKind, type[Answer]] = {
 }
 
 Validator = Callable[[Context, Answer], tuple[str, ...]]
-"""Gives the objections to an answer; none lets it pass."""
+"""Returns the objections to an answer; none if the answer is acceptable."""
 
 
 def objections(context: Context, answer: Answer, validators: Sequence[Validator]) -> tuple[str, ...]:
@@ -179,7 +179,7 @@ def sound_merge(context: Context, answer: Answer) -> tuple[str, ...]:
     sides = Sides(before, context.file.content, context.merge.theirs.content)
     flaws = [f"{path!r}: {flaw}." for flaw in validate.objections(path, content, sides)]
     if lost := "" if DROPPED in answer.summary else lost_by_merge(path, sides, content):
-        flaws.append(f"{path!r} would lose what one side has: {lost!r}. {_SAY_SO}")
+        flaws.append(f"{path!r} would lose what one side has: {lost!r}. {_KEEP_OR_DROP}")
     return tuple(flaws)
 
 
@@ -199,7 +199,7 @@ def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
     for path, now in writable(context).items():
         if path not in former.shown:
             continue
-        # What is moved to another file of the answer is not lost.
+        # Lines that have moved to another file of the answer are not lost.
         moved = [content for other, content in after.items() if other != path and content is not None]
         new = b"\n".join([after.get(path, now) or b"", *moved])
         before = former.shown[path].content
@@ -207,9 +207,9 @@ def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
         if former.has_landed:
             before, own = own, None
         elif lost := find_loss(path, before, own, now, new, is_own=True):
-            flaws.append(f"{path!r} would lack what your earlier answer had: {lost!r}. {_SAY_SO}")
+            flaws.append(f"{path!r} would lack what your earlier answer had: {lost!r}. {_KEEP_OR_DROP}")
         if lost := find_loss(path, before, now, own, new):
-            flaws.append(f"{path!r} would lose what others have done meanwhile: {lost!r}. {_SAY_SO}")
+            flaws.append(f"{path!r} would lose what others have done meanwhile: {lost!r}. {_KEEP_OR_DROP}")
     return tuple(flaws)
 
 

@@ -37,7 +37,7 @@ class _Category(msgspec.Struct):
 
 
 class _Linter(msgspec.Struct):
-    """One of `ruff linter`; where its own prefix is empty, its categories have one each."""
+    """An entry of `ruff linter`. If its prefix is empty, each of its categories has one."""
 
     prefix: str
     categories: tuple[_Category, ...] = ()
@@ -87,11 +87,11 @@ def _check_codes(field: str, codes: str, target: str) -> None:
         raise BadInput(field, reason, "Separate codes by commas, without spaces: ruff:UP,I")
     refusal = _refusal(codes, target)
     if refusal:
-        says = (
+        cause = (
             refusal.splitlines()[-1].strip().removeprefix("Cause: ").partition(" in `select`")[0].rstrip(".")
         )
         remedy = f"Use codes of ruff's rules, or what they begin with: {', '.join(('ALL', *_prefixes()))}"
-        raise BadInput(field, f"ruff does not accept {codes!r}: {says}", remedy)
+        raise BadInput(field, f"ruff does not accept {codes!r}: {cause}", remedy)
 
 
 @lru_cache(maxsize=1_000)

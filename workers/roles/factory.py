@@ -1,7 +1,7 @@
 """Makes the agent of a role from its provider.
 
-Everything that can be known to be wrong with a role is said here, before its first task: an unknown
-provider or option, a missing model, a missing key.
+Mistakes in a role are reported here, before its first task: an unknown provider or option, a missing model or
+a missing key.
 """
 
 import re
@@ -49,7 +49,7 @@ Wrap = Callable[[Role, Provider], Provider]
 
 
 def bare(role: Role, provider: Provider) -> Provider:
-    """Return the provider with nothing around it."""
+    """Return the provider without safeguards."""
     return provider
 
 
@@ -323,7 +323,7 @@ def _idle_seconds(role: Role) -> float:
 
 
 def _access(role: Role, credentials: Credentials, known: Mapping[str, tuple[str, str]]) -> ServerAccess:
-    """Return how the server of a model's role is reached, once its options and model are there."""
+    """Validate the options and model of a role, and return how its server is reached."""
     _check_supported(role, "Claude Code")
     _check_options(role, known)
     check_prices(role)

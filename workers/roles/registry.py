@@ -19,8 +19,8 @@ Three sources, the later ones over the earlier: what ships, the entry points of 
     provider = "openai"
     model = "the model's name"
 
-The models' roles that ship name neither provider nor model: which one is paid for is not ours to
-choose, and names of models do not last.
+The built-in model roles name neither a provider nor a model: the user chooses what to pay for, and model
+names change often.
 """
 
 import json
@@ -67,7 +67,7 @@ class _NextEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _RoleEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A `[roles.NAME]` table. What is not given stays as it is, or takes the default."""
+    """A `[roles.NAME]` table. An omitted field keeps its value, or takes the default."""
 
     kind: RoleKind | None = None
     description: str | None = None
@@ -178,7 +178,7 @@ def _check_name(name: str, field: str) -> None:
 
 
 def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) -> Role:
-    """Return the role that an entry makes, of nothing or of the role that had this name."""
+    """Build the role of an entry, on top of the earlier role of this name if there is one."""
     field = f"roles.{name}"
     _check_name(name, field)
     if former is None:
@@ -202,7 +202,9 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
         prompt = _read_file(directory / entry.prompt_file, f"{field}.prompt_file")
     if entry.concurrency is not None and not 1 <= entry.concurrency <= MAX_CONCURRENCY:
         reason = f"{entry.concurrency} is not between 1 and {MAX_CONCURRENCY}"
-        raise BadInput(f"{field}.concurrency", reason, "Give the number of tasks that one process runs at once")
+        raise BadInput(
+            f"{field}.concurrency", reason, "Give the number of tasks that one process runs at once"
+        )
     moved = entry.provider is not None and entry.provider != former.provider
     overrides = {
         "description": entry.description,

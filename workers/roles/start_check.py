@@ -1,7 +1,7 @@
 """Checks at startup that the servers of a role know its keys and models.
 
-Asked once, at start, so that a wrong key or a model that does not exist is said before the first task. An
-outage is none of the two, and neither is a server that has no such endpoint: those are only noted.
+A wrong key or an unknown model is thus reported before the first task. An outage, or a server without such an
+endpoint, only gives a note.
 """
 
 import asyncio

@@ -148,7 +148,7 @@ class ProposalWriter:
     async def wait_for_round(
         self, workspace: str, task_id: str, look: Callable[[], Awaitable[T | None]], seconds: float
     ) -> T | None:
-        """Look at the round of a task until there is something; None if there is nothing in time."""
+        """Poll `look` on the round of a task until it returns a value; None after the timeout."""
         with self.waiters.waiting_for([round_field(workspace, task_id)]) as changed:
             return await wait_for(look, seconds, changed)
 

@@ -77,7 +77,10 @@ async def retry_while_unavailable(
         retry=retry_if_exception_type(Unavailable),
         wait=wait_exponential(*pauses),
         before_sleep=lambda state: logger.warning(
-            "retrying %s in %.1f s: %s", what, state.upcoming_sleep, state.outcome and state.outcome.exception()
+            "retrying %s in %.1f s: %s",
+            what,
+            state.upcoming_sleep,
+            state.outcome and state.outcome.exception(),
         ),
     )(attempt)
 

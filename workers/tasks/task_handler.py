@@ -217,7 +217,7 @@ class TaskHandler(Handler):
         if tries + 1 == DELAYED_TRIES:
             try:
                 await self._writer.report_delay(task, reason[:MAX_CHARS])
-            except AWAY:  # the job can't be told now either: the next try reports it
+            except AWAY:  # the job's log is unavailable too: the next try reports it
                 return
         self._delays[delay] = tries + 1
 
@@ -296,7 +296,7 @@ class TaskHandler(Handler):
         try:
             self._writer.outgoing(record)
         except Unencodable as error:
-            # What is too large will be so again; what can't be written otherwise may be a model's slip.
+            # A proposal that is too large will be so again. Other failures may be a model's slip.
             is_retryable = not isinstance(error, TooLarge)
             record = self._record(task, failure(task, str(error), is_retryable))
         if kind_of(task.work).is_stored:
@@ -318,7 +318,7 @@ class TaskHandler(Handler):
         return self._writer.record(task, redact_payload(payload, self._redact))
 
     async def _store(self, record: ProposalRecord) -> None:
-        """Store a result, however long the broker is away: doing the task again would cost more."""
+        """Store a result, however long the broker is unavailable: redoing the task would cost more."""
         storing = f"storing the result of task {record.task_id}"
         try:
             await retry_while_unavailable(partial(self._writer.store, record), STORE_SECONDS, storing)
@@ -327,7 +327,7 @@ class TaskHandler(Handler):
 
 
 def should_wait(task: Task, unavailable: Unavailable) -> bool:
-    """Return whether a task waits out an outage. What git and the sandbox lack may never come back."""
+    """Return whether a task waits out an outage. Failures of git and the sandbox may be permanent."""
     kind = kind_of(task.work)
     if kind.continues_round or unavailable.service in kind.waits_for:
         return True

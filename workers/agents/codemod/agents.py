@@ -1,8 +1,7 @@
 """Rule-based agents: the provider `codemod`.
 
-What an agent does is in its role's option `rules`: `ruff:UP,I` (rule codes), `libcst:tidy`,
-`reviewer` or `tester`. Files that are not Python, or do not parse, are left as they are, and the
-answer says so: for a rule set that is no failure.
+The role's option `rules` selects the agent: `ruff:UP,I` (rule codes), `libcst:tidy`, `reviewer` or `tester`.
+Files that are not Python, or do not parse, are skipped with a note in the answer, which is not a failure.
 """
 
 import ast
@@ -102,7 +101,7 @@ class RuleAgent:
 
 
 class ReviewerAgent:
-    """Rejects what breaks the file or takes away what others may use; untidiness is only remarked."""
+    """Rejects changes that break a file or remove public names. Issues of style only get a comment."""
 
     def __init__(self, target_version: str) -> None:
         self._target = target_version

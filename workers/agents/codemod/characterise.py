@@ -1,8 +1,7 @@
-"""Writes tests that hold the present behaviour of a Python module.
+"""Writes characterisation tests for a Python module.
 
-The tests are derived from the text alone, nothing is imported or run here. What the text leaves
-open (names bound under a condition, computed values, decorated signatures) is not tested. The
-same text gives the same tests, byte for byte.
+The tests are derived from the source alone; nothing is imported or run. Conditionally bound names, computed
+values and decorated signatures are not tested. The same source gives the same tests, byte for byte.
 """
 
 import ast
@@ -197,7 +196,7 @@ def _class(definition: PublicName) -> tuple[list[str] | None, dict[str, object],
         and len(repr(member.value)) <= _LONGEST_VALUE
     }
     bases = definition.bases
-    # What a metaclass or decorator makes of an attribute (Enum) is not in the text.
+    # The source does not show how a metaclass or decorator changes an attribute, as Enum does.
     if bases is None or any("Enum" in base or "Flag" in base for base in bases):
         attributes = {}
     return (None if bases is None else list(bases)), methods, attributes

@@ -1,8 +1,8 @@
 """The public names of a Python module, found without importing it.
 
-Nothing is imported or run. A name that is bound under a condition, or more than once, is there
-but no more is said of it: `PublicName.certain` is false. Branches that Python 3 never takes
-(`if sys.version_info < (3,):`) do not count, so that dropping them takes nothing away.
+A name that is bound conditionally, or more than once, is listed without details: `PublicName.certain` is
+false. Branches that Python 3 never takes (`if sys.version_info < (3,):`) are ignored, so that deleting them
+removes no public name.
 """
 
 import ast
@@ -59,13 +59,13 @@ class Surface:
 
     names: Mapping[str, PublicName]
     exported: tuple[str, ...] | None
-    """`__all__`, where it is one literal; else None."""
+    """The value of `__all__` if it is a single literal; else None."""
 
     def public(self, path: str) -> Mapping[str, PublicName]:
         """Return the names that others may use.
 
-        Imported names are the module's own affair, unless `__all__` says otherwise or the module
-        is a package's `__init__`, whose imports from the package are how it offers what is in it.
+        Imported names are private, unless `__all__` lists them or a package's `__init__` imports them from
+        that package.
         """
         exported = set(self.exported or ())
         return {
@@ -79,7 +79,7 @@ class Surface:
 
 
 def _offers(path: str, definition: PublicName) -> bool:
-    """True for all but imports; for those, where a package's `__init__` imports from the package."""
+    """Return whether a name is exported. An import is only if `__init__` takes it from its own package."""
     if definition.kind is not Kind.IMPORT:
         return True
     *folders, file = path.split("/")
@@ -174,7 +174,7 @@ def _known(test: ast.expr) -> bool | None:
 def _compare(
     ours: tuple[int, ...], operator: ast.cmpop, than: tuple[object, ...], *, exact: bool
 ) -> bool | None:
-    """Our version against another, by major number alone where `exact`."""
+    """Compare our version with another; by the major number alone if `exact`."""
     if not all(isinstance(part, int) for part in than):
         return None
     mine = ours[:1] if exact else ours

@@ -1,7 +1,6 @@
 """Reviews a change by rules: names that it removed, imports and signatures that it broke.
 
-Not everything that a linter says is a reason to refuse: an import that became unused is untidy,
-not wrong, and is said without refusing.
+Not every lint finding justifies a rejection: an import that has become unused only gets a comment.
 """
 
 import ast
@@ -54,7 +53,7 @@ async def problems(
     new = parse(after)
     old = parse(before or b"")
     if isinstance(new, Unparsable):
-        # What never was Python of ours (Python 2, a template) is not broken by staying so.
+        # A file that did not parse before (Python 2, a template) is not broken by this change.
         broken = not isinstance(old, Unparsable)
         return (Regression("unparsable", f"does not parse: {new.reason}", new.line),) if broken else ()
     new_findings = await _new_findings(path, before or b"", after, target_version)
@@ -66,7 +65,7 @@ async def problems(
 
 
 async def _new_findings(path: str, before: bytes, after: bytes, target_version: str) -> list[Regression]:
-    """Lint findings that the old text did not have as often."""
+    """Return the lint findings that the old text did not have as often."""
     # `{"a": 1, u"a": 2}` holds a key twice however it is spelled: ruff sees it without the prefix.
     plain = await RuffRules(frozenset({"UP025"}), target_version).rewrite(path, before)
     had = Counter(_same(finding) for finding in await findings(path, plain.content, _LINT, target_version))
@@ -86,13 +85,13 @@ def _same(finding: RuffFinding) -> tuple[str, str]:
 
 
 def _lost(path: str, old: ast.Module, new: ast.Module) -> Iterator[Regression]:
-    """Public names and signatures that are not there any more."""
+    """Find the public names and signatures that a change has removed."""
     was, now = surface(old), surface(new)
     public = was.public(path)
     yield from _lost_members("", public, now.names)
     if was.exported is not None and now.exported is not None:
         for name in was.exported:
-            is_reported = name in public and name not in now.names  # and said already
+            is_reported = name in public and name not in now.names  # as missing from __all__
             if name not in now.exported and not is_reported:
                 yield Regression("lost", f"{name} is not in __all__ any more", 0)
 
@@ -112,7 +111,7 @@ def _lost_members(
 
 
 def _methods(definition: PublicName) -> Mapping[str, PublicName]:
-    """Return the public methods of a class; what its base classes give can't be seen here."""
+    """Return the public methods of a class, without inherited ones."""
     return {
         name: member
         for name, member in definition.members.items()

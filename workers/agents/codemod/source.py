@@ -53,5 +53,5 @@ def parse(content: bytes) -> ast.Module | Unparsable:
 
 
 def is_empty(tree: ast.Module) -> bool:
-    """True where nothing but a docstring is left."""
+    """Return whether nothing but a docstring is left."""
     return not tree.body or (len(tree.body) == 1 and ast.get_docstring(tree) is not None)

@@ -1,7 +1,7 @@
 """A quick check whether a rule of `tidy` could apply to a file.
 
-libcst takes ten times as long as Python's own parser, and most files hold nothing to tidy. What is
-found here is more than the rules will change, never less.
+libcst takes ten times as long as Python's own parser, and most files need no tidying. The check may have
+false positives, but no false negatives.
 """
 
 import ast

@@ -99,7 +99,9 @@ def _read(directory: Path) -> _Settings:
             merged = _merged(_merged(merged, merged["profiles"][profile]), managed)
         return decoding.convert(merged, _Settings)
     except (LookupError, TypeError, AttributeError):
-        raise UnsupportedSetting(f"profile {merged['profile']!r}, which is not a table in {_CONFIG}") from None
+        raise UnsupportedSetting(
+            f"profile {merged['profile']!r}, which is not a table in {_CONFIG}"
+        ) from None
     except msgspec.ValidationError as error:
         raise BadInput(_CONFIG, f"can't be read: {error}", "Correct the file") from error
 

@@ -203,7 +203,7 @@ def _describe(name: str, arguments: object) -> str:
     if isinstance(arguments, str):
         with suppress(ValueError):
             arguments = json.loads(arguments)
-    if isinstance(arguments, dict):  # a model words the description of one command anew each time
+    if isinstance(arguments, dict):  # a model describes the same command differently each time
         arguments = {key: value for key, value in arguments.items() if key != "description"}
     return f"{name} {json.dumps(arguments, sort_keys=True)}"
 

@@ -66,7 +66,7 @@ def campaign_notice(task: Task) -> str:
     if (quota := task.terms.quota) is None:
         return ""
     consequence = "never lands" if quota.forbids_silencing else "is sent back, and reported to the user"
-    owed = "it fixes at least one of yours, and " * bool(quota.claims)
+    owed = "it fixes at least one of yours, and " if quota.claims else ""
     return (
         "Other agents fix the other problems, so leave those alone. Line numbers may have moved. Your change "
         f"lands only if {owed}the total does not rise. Correct the code: a "

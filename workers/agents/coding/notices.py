@@ -45,7 +45,11 @@ def notice_message(
         return ""
     entries = list(_entries(undoings, purposes, contents))
     shown = sum(length <= MAX_NOTICE_CHARS for length in accumulate(map(len, entries)))
-    more = [f"… and {len(entries) - shown} more: see `git diff HEAD` and `git log`"] * (shown < len(entries))
+    more = (
+        [f"… and {len(entries) - shown} more: see `git diff HEAD` and `git log`"]
+        if shown < len(entries)
+        else []
+    )
     return "\n\n".join((_CONFLICTING if is_conflict else _RESTORED, *entries[:shown], *more))
 
 

@@ -83,7 +83,7 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     files: Mapping[str, str] = {}
     """Contents by path, in its home."""
     session: str = ""
-    """A glob in its home: where it keeps a session."""
+    """A glob for the program's session files, relative to its home."""
     events: EventPaths | None = None
     """None: its output is text."""
     login: Login | None = None
@@ -177,7 +177,7 @@ def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
     If both are given, `argv` replaces the preset's command. Errors name the options `field`.
 
     Raises:
-        BadInput: there is no such preset, or neither of both.
+        BadInput: the preset is unknown, or neither `name` nor `argv` is set.
     """
     known = presets()
     if name and name not in known:

@@ -20,7 +20,7 @@ MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
 PREAMBLE_LINES = 5
 MAX_DOLLARS, MAX_TOKENS = 1e6, 2**40
-"""No session costs so much: then it is no cost."""
+"""A reported cost above this is implausible, and is ignored."""
 ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
 """Models like to write it in bold, or as a heading."""
 _QUESTION_MARK = re.compile(rf"^[ #*_`]*{QUESTION}[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
@@ -30,8 +30,7 @@ _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
 
 
 class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Where an event holds what is of interest: expressions in JMESPath. What is null, false or empty is not
-    there."""
+    """JMESPath expressions that extract values from an event. Null, false and empty count as absent."""
 
     session: str = ""
     """The id of its session."""
@@ -50,7 +49,7 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     cost: str = ""
     """The cost of the session so far, in dollars. It also applies to the lines of a stored session."""
     tokens: str = ""
-    """Likewise its input tokens, the cached ones among them, and its output tokens, as a list."""
+    """The session's tokens so far, as a list: input, the cached part of the input, and output."""
     text: str = ""
     """A message of the agent, for the transcript. Default: `summary`."""
     output: str = ""
@@ -96,7 +95,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
-    """Return the progress after one more line of output. A line that is no event counts as text."""
+    """Return the progress after one more line of output. A line that is not an event counts as text."""
     text = line.decode("utf-8", "replace").strip()
     event = _event(text) if paths is not None else None
     if event is None or paths is None:

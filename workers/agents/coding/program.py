@@ -49,7 +49,7 @@ class AgentProgram:
     read_only: tuple[str, ...]
     """Directories and files of the host that it needs."""
     model: Role
-    """The role as its model's provider does it: what the agent's calls are made by."""
+    """The role with its model's provider in place of the preset. The agent's calls are made with it."""
     login: Path | None = None
     """The directory with the login of a subscription, with which it reaches its model past the worker."""
     subscription: Subscription | None = None
@@ -98,7 +98,7 @@ def program_of(role: Role) -> AgentProgram:
 
 
 def model_of(role: Role) -> Role:
-    """Return a coding agent's role as its model's provider does it. Other roles stay as they are.
+    """Return a coding agent's role with its model's provider. Other roles are returned unchanged.
 
     Raises:
         BadInput: there is no such preset.

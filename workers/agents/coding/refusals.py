@@ -1,4 +1,4 @@
-"""Tells an agent which of its requests the sandbox has refused. Many tools show only the HTTP status."""
+"""Reports to an agent which requests the sandbox has refused. Many tools show only the HTTP status."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

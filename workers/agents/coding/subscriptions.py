@@ -21,12 +21,12 @@ NOTICE = (
 
 @dataclass(frozen=True, slots=True)
 class Subscription:
-    """What an agent needs to call its vendor."""
+    """The settings with which an agent calls its vendor directly."""
 
     servers: tuple[str, ...]
     """The URLs that it may reach."""
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """They hold the token, unless the files of a login do."""
+    """Environment variables with the token, unless the files of a login hold it."""
 
 
 def uses_subscription(role: Role) -> bool:

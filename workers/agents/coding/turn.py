@@ -1,9 +1,8 @@
-"""One turn of a coding agent: its program runs from a message to its last word.
+"""One turn of a coding agent: a run of its program from a message to the final reply.
 
-While it works its checkout follows the workspace, and the agent is told about files that it has read. An
-agent from which nothing comes any more (no event, no request, no computing) is asked once whether it goes on.
-If it has reported its end before, its work is done, and only its program is left: some wait for servers that
-they have started.
+Meanwhile its checkout follows the workspace, and the agent is notified if files that it has read change. An
+idle agent (no events, requests or CPU time) is nudged once. If it has already reported its end, its work
+counts as done: some programs keep waiting for servers that they have started.
 """
 
 import asyncio
@@ -119,16 +118,16 @@ class AgentTurn:
                 self.may_interrupt = True  # the limit is for news that nobody has asked for
                 message = "\n\n".join(filter(None, (message, self.inbox.take())))
             if message:
-                await self._tell(message)
+                await self._send(message)
             took = clock() - looked_at
             has_ended = self.progress.has_ended
-            patience = min(self.stuck_seconds, ENDED_SECONDS) if has_ended else self.stuck_seconds
+            idle_limit = min(self.stuck_seconds, ENDED_SECONDS) if has_ended else self.stuck_seconds
             computed = self.session.cpu_seconds() - cpu
-            works = self.progress.events != events or computed > IDLE_SHARE * patience
+            works = self.progress.events != events or computed > IDLE_SHARE * idle_limit
             if works or self.is_waiting():
                 events, cpu, since = self.progress.events, cpu + computed, clock()
-            elif clock() - since > patience:
-                if has_ended or self.was_nudged or not await self._tell(messages.NUDGE):
+            elif clock() - since > idle_limit:
+                if has_ended or self.was_nudged or not await self._send(messages.NUDGE):
                     self.is_stuck = not has_ended
                     await self.session.kill()
                     return
@@ -143,8 +142,8 @@ class AgentTurn:
             self.preset.resume and self.progress.session and self.progress.step
         )
 
-    async def _tell(self, message: str) -> bool:
-        """Tell the agent something: on its stdin, or by interrupting it. False if neither is possible."""
+    async def _send(self, message: str) -> bool:
+        """Send a message on the agent's stdin, or by interrupting it. False if neither is possible."""
         if self.preset.listens:
             self.record(EntryKind.PROMPT, message)
             await self.session.write(encode_message(self.preset, message))

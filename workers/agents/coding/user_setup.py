@@ -1,6 +1,6 @@
 """Gives a coding agent the personal instructions of the worker's user, and the login of a subscription.
 
-Files are copied into the agent's home, and read anew for each task. Nothing is written back.
+The files are copied into the agent's home for each task. Nothing is written back.
 """
 
 import json

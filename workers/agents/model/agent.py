@@ -1,8 +1,8 @@
 """An agent that asks a model, and asks again if the answer can't be used.
 
-Ask; where the answer has flaws, ask once more with the reasons and the nearest lines; then, for
-edits, ask for whole files; then give up. A refusal is not argued with, and the same wrong answer twice
-is not asked for a third time. One deadline, the task's own, is over all of it.
+If an answer has flaws, the model is asked once more, with the reasons and the nearest lines. For edits, a
+last try asks for whole files. A refusal, or the same wrong answer twice, ends the task at once. The task's
+deadline covers all tries.
 """
 
 import asyncio
@@ -103,7 +103,7 @@ class _VoteReply(msgspec.Struct):
 
     @property
     def vote(self) -> Vote:
-        """With a list of comments."""
+        """The vote. A single comment becomes a list of one."""
         comments = (self.comments,) if isinstance(self.comments, str) else self.comments
         return Vote(self.approved, comments or ())
 
@@ -273,7 +273,7 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
     """Return the answer that a text holds, by the kind of the task's work; or the flaws of the text.
 
     Raises:
-        AgentError: it says that the sides of a conflict can't be reconciled.
+        AgentError: the model reports that the sides of a conflict can't be reconciled.
     """
     if context.merge is not None:
         return read_regions(context.task.path, context.merge.partial, text)

@@ -126,7 +126,7 @@ def _end_of(marks: Iterable[_Mark]) -> int | None:
 
 
 def _end_of_search(marks: Iterable[_Mark]) -> int | None:
-    """Likewise of a SEARCH block, by all delimiters behind its beginning: it must have a divider."""
+    """Return the line that ends a SEARCH block, given all later delimiters. The block needs a divider."""
     nested, first = _Nested(), None
     for mark in marks:
         if mark.kind == "SEARCH" and not mark.begins:
@@ -157,7 +157,7 @@ class _Nested:
         """Line, the number of delimiters before it, and whether those pair up."""
 
     def add(self, mark: _Mark) -> bool:
-        """Add the next one. False if these are too many."""
+        """Add the next delimiter. Return False if there are too many."""
         if not mark.kind:
             self._dividers.append((mark.line, len(self.delimiters), self._open == []))
             return len(self._dividers) <= MAX_NESTED
@@ -216,7 +216,7 @@ def with_id(how: str, mark: str) -> str:
 
 
 def id_note(mark: str) -> str:
-    """Asks for the id."""
+    """Return the instruction to write the id after each delimiter."""
     return (
         f"The files hold lines that look like the delimiters of blocks. So write the id {mark} behind each "
         f"delimiter of your answer, and behind nothing else: <<<<<<< SEARCH {mark}, ======= {mark}, "

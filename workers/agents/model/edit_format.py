@@ -9,10 +9,10 @@ runs). The line before a block is the file's path; a block is one of
     their replacement
     >>>>>>> REPLACE
 
-or the whole reply is the line `NO CHANGES`. `delimiters` says how a block holds such lines itself,
-`reply_text` what of a reply counts. All blocks are against the stated base, whole lines of which
-each search must match exactly once: nothing is guessed, since fuzzy matching hardly ever fired in
-those runs. A reply counts as a whole: one flaw, and none of its blocks is applied.
+or the whole reply is the line `NO CHANGES`. See `delimiters` for blocks that contain such lines, and
+`reply_text` for the parts of a reply that count. Each search must match whole lines of the base exactly once:
+fuzzy matching hardly ever helped in those runs. A reply is atomic: if it has a flaw, none of its blocks is
+applied.
 """
 
 import re
@@ -113,7 +113,7 @@ class EditBlock:
 
     @property
     def name(self) -> str:
-        """How a re-ask names it."""
+        """The block's name in messages to the model."""
         return f"Block {self.number} ({self.path[:200]!r})"
 
 
@@ -185,7 +185,7 @@ def _read(reply: str) -> ReplyAnswer[_Item]:
 
 
 def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> FoundItem[_Item] | None:
-    """Return the block, or other thing that counts, which begins on a line."""
+    """Return the block or other item that begins on a line."""
     line = lines[i]
     if (block := blocks.read(lines, i)) and not block.kind.startswith("REGION"):
         return FoundItem(block, 1 if block.closer else len(block.body) + 2)
@@ -227,7 +227,7 @@ def _edit_blocks(answer: ReplyAnswer[_Item], base: Mapping[str, bytes | None]) -
     unchanged = [part for part in answer.parts if part.item == _NoChanges()]
     if not blocks and not unchanged:
         raise _Flawed(EditFlaw.MALFORMED, "", "The reply has neither a block nor the line NO CHANGES.")
-    # Of another file it may say so.
+    # NO CHANGES is allowed for a file that has no block.
     if blocks and any(_path(part.line, base) not in base.keys() - paths for part in unchanged):
         raise _Flawed(EditFlaw.MALFORMED, "", "The reply says NO CHANGES, and has blocks: give one of them.")
     return blocks
@@ -260,9 +260,9 @@ def _check(block: EditBlock, base: Mapping[str, bytes | None]) -> None:
         raise _Flawed(EditFlaw.MALFORMED, block.name, reason)
 
 
-def _delimiter_advice(said: object) -> str:
+def _delimiter_advice(content: object) -> str:
     """Explain how to write a block whose content contains delimiters."""
-    mark = new_id(repr(said))
+    mark = new_id(repr(content))
     return (
         f" Where the content itself holds such lines, put the id {mark} behind each of the block's own: "
         f"<<<<<<< SEARCH {mark}, ======= {mark}, >>>>>>> REPLACE {mark} (WHOLE likewise)."

@@ -106,8 +106,8 @@ def switch(choice: Choice, error: AgentError | ModelUnavailable, following: Choi
 def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
     """Return the error to raise if no provider could do the task.
 
-    A task waits for a provider that can't be asked now only if none of the others answered: what an
-    answer has cost is not paid again for every look whether a breaker has closed.
+    The task waits for an unavailable provider only if no other one has answered. Otherwise each retry would
+    pay for that answer again.
     """
     waiting = [error for _, error in failed if isinstance(error, ModelUnavailable)]
     answered = any(isinstance(e, AgentError) and not isinstance(e, CallFailed) for _, e in failed)

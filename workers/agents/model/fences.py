@@ -1,6 +1,6 @@
 """Formats files, diffs and reasons as parts of a prompt.
 
-Everything from the repository is fenced by marks that its text can't hold, and what is cut says so.
+Content from the repository is fenced by marks that it can't contain. Truncated text carries a note.
 """
 
 import difflib

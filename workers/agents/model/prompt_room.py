@@ -48,7 +48,7 @@ def others_part(context: Context, room: int) -> Fitting:
 
 
 def _left_out(versions: Sequence[SeenFile]) -> str:
-    """Says which files are not shown, if there are any."""
+    """Name the files that are not shown, if there are any."""
     if not versions:
         return ""
     named = [f"{v.path} ({len(v.content or b''):,} bytes)" for v in versions[:MAX_NAMED]]

@@ -136,7 +136,7 @@ def build(context: Context, role: Role, limit: int = MAX_PROMPT_CHARS) -> Prompt
     limit.
 
     Raises:
-        AgentError: the task's own parts do not fit, or it is no work for an agent.
+        AgentError: the task's own parts do not fit, or its work is not for an agent.
     """
     turn = earlier(context)
     continued = _continuing_prompt(context, turn, role, limit) if turn is not None else None

@@ -68,7 +68,7 @@ def read_regions(path: str, merge: PartialMerge, reply: str) -> tuple[Edits | No
     """Return the merged file that results from a reply, or the reply's flaws.
 
     Raises:
-        AgentError: it says that a region is a conflict.
+        AgentError: the reply marks a region as a conflict.
     """
     return merged(path, merge, parse(reply))
 

@@ -1,8 +1,8 @@
 """Finds the answer in a model's reply: without its reasoning, quotes and drafts.
 
-Reasoning is not, nor a draft or an example that is quoted in a code fence beside the real thing. A file may
-hold the very words and signs that tell these apart. So all is read in one pass, from top to bottom, in which
-a block of the answer (or a JSON object) is taken as a whole by the format's own reader.
+Reasoning is skipped, as are drafts and examples that are quoted in a code fence beside the answer. A file's
+content may contain the same tags and fences. So the reply is read in one pass from the top, and the format's
+own reader consumes each block or JSON object as a whole.
 """
 
 import re
@@ -195,11 +195,10 @@ def _unended(tag: str) -> str:
 
 
 def _without_quotes(parts: Sequence[ReplyPart[T]], unclosed: int) -> ReplyAnswer[T]:
-    """Return the answer without what is only quoted in it.
+    """Return the answer without its quotations.
 
-    If all items are in code fences, they are the answer. Beside others, those in a fence with talk around it
-    are a quote, a draft or an example. Whether others are meant, or those in a fence without an end, can't be
-    told.
+    If all items are in code fences, they are the answer. If some are not, those in a fence with prose around
+    it are quotations, drafts or examples. Any other fenced item, or an unclosed fence, is ambiguous.
     """
     if not any(part.item is not None and not part.fence for part in parts):
         return ReplyAnswer(tuple(parts))

@@ -1,8 +1,8 @@
 """Continues a model's conversation from its own earlier answer.
 
-The conversation is made anew from the earlier proposal: the prompt as it was, and the answer as the blocks
-that give its edits. Neither has to be kept anywhere, every worker makes the same one, and it begins with what
-the provider was sent before, so that its prompt cache is used. Then comes what others have changed, as diffs.
+The conversation is rebuilt from the earlier proposal: the original prompt, and the answer as edit blocks. So
+it needs no storage, every worker builds the same one, and the provider's prompt cache covers its beginning.
+The changes of others follow as diffs.
 """
 
 from collections.abc import Iterator

@@ -250,7 +250,9 @@ def _web_access(settings: ToolSettings, problems: list[str]) -> WebAccess:
             try:
                 WebOrigin.of(proxies[scheme])
             except ValueError:
-                problems.append(f"the proxy for {scheme} is not an HTTP proxy. Set {scheme.upper()}_PROXY to one")
+                problems.append(
+                    f"the proxy for {scheme} is not an HTTP proxy. Set {scheme.upper()}_PROXY to one"
+                )
     return WebAccess(
         tuple(dict.fromkeys(settings.mirrors)), proxies, tuple(dict.fromkeys(settings.certificates))
     )

@@ -111,7 +111,7 @@ class SandboxTasks:
         return self.propose(task, tree.number, tested, reads)
 
     async def trial(self, task: Task, work: TrialWork) -> Proposed:
-        """Run the check with a tester's tests. A check that failed without them too is no regression."""
+        """Run the check with a tester's tests. It is not a regression if it also failed without them."""
         head, tree = await self._head(task), await self._tree_of(task, work.held)
         reuse = iter([Reuse.SAME_TREE])  # blame needs new runs
 

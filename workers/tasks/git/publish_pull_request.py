@@ -92,7 +92,7 @@ async def publish_pull_request(
 
 
 class _Update:
-    """One update of a pull request. `link` has what is done so far."""
+    """One update of a pull request. `link` records the steps that are done."""
 
     def __init__(
         self, jobs: Jobs, describe: Describe, task: Task, view: WorkspaceView, published: Published
@@ -163,9 +163,8 @@ class _Update:
                 raise
             await self._edit(forge, existing, report)
             return
-        note = "the job has not succeeded, but the forge has made no draft" * (
-            report.is_draft > pull.is_draft
-        )
+        lacks_draft = report.is_draft and not pull.is_draft
+        note = "the job has not succeeded, but the forge has made no draft" if lacks_draft else ""
         self.link = replace(self.link, number=pull.number, url=pull.url, is_draft=report.is_draft, note=note)
 
     async def _edit(self, forge: Forge, pull: PullRequest, report: Description) -> None:

@@ -42,7 +42,7 @@ class PullRequestRemote:
     """The tips of that repository's branches."""
     base_tip: str
     forge: Forge | None
-    """None: the host is no known forge, so the branch is only pushed."""
+    """None if the host is not a known forge. The branch is then only pushed."""
     head: RepositoryName | None
 
     @property
@@ -190,7 +190,9 @@ async def open_remote(
         host = await asyncio.to_thread(host.with_alias, target.head_url, host_name)
     head = host.name_of(target.head_url) if host else None
     if host is not None and head is None:
-        raise BadInput("pull_request.fork", f"it is not a repository on {host.url}", "Name a fork on that forge")
+        raise BadInput(
+            "pull_request.fork", f"it is not a repository on {host.url}", "Name a fork on that forge"
+        )
     upstream, server = (
         host.git_server(url, transport) if host else GitServer(url, transport)
         for url in (target.base_url, target.head_url)

@@ -1,6 +1,6 @@
-"""Takes the changes of a job out of files again, by an ordinary change.
+"""Reverts the changes of a job by an ordinary change.
 
-What others have built on can't always be told from the job's work: such a file stays, and is named.
+If later edits of others can't be separated from the job's, the file is left as it is and reported.
 """
 
 import asyncio
@@ -161,8 +161,8 @@ async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:
 def own_steps(versions: Sequence[SeenFile], own: set[int]) -> list[OwnChange]:
     """Return the steps in which these changes edit a file. Consecutive changes are one step.
 
-    If others have set the file back to what was before a step, it counts no more: who does the same again
-    afterwards has work of their own.
+    A step is dropped if others have reverted it. If somebody makes the same edit again later, that is their
+    own work.
     """
     steps: list[OwnChange] = []
     before = Version(None)

@@ -85,7 +85,7 @@ class Mapper:
         """Return the map for a task. `own` lists the further files that the task names.
 
         Raises:
-            Unavailable: the projection is too far behind, or away.
+            Unavailable: the projection is unavailable or too far behind.
         """
         kept = await self._store.get(task, self._tokens)
         if kept is not None:
@@ -131,7 +131,7 @@ class Mapper:
         return by_path
 
     def _look_into(self, files: Sequence[SeenFile]) -> Mapping[str, Outline]:
-        """Outlines of contents. What is only in git is on the map by its path alone."""
+        """Return the outlines of some files. A file whose content is only in git is mapped by its path."""
         outlines: dict[str, Outline] = {}
         for file in files:
             if file.entry is not None and file.content is not None:

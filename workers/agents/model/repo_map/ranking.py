@@ -60,9 +60,9 @@ def rank(outlines: Mapping[str, Outline], own: Iterable[str], goal: str) -> list
     """Return all definitions, those that matter most to a task first.
 
     Args:
-        outlines: of the repository's files, by path.
+        outlines: the outline of each file, by path.
         own: the task's own files.
-        goal: what it is about; names and paths in it count.
+        goal: the task's goal. Names and paths in it raise the rank.
     """
     paths = sorted(outlines)
     if not paths:
@@ -151,8 +151,8 @@ def _walk(edges: Sequence[Sequence[tuple[int, float]]], seeds: Sequence[float]) 
     ranks = list(seeds)
     for _ in range(TURNS):
         lost = sum(rank for rank, out in zip(ranks, edges, strict=True) if not out)
-        anew = 1.0 - DAMPING + DAMPING * lost
-        after = [anew * seed for seed in seeds]
+        restart = 1.0 - DAMPING + DAMPING * lost
+        after = [restart * seed for seed in seeds]
         for rank_, out in zip(ranks, edges, strict=True):
             if rank_:
                 kept = DAMPING * rank_

@@ -26,7 +26,7 @@ LISTED_SHARE = 4
 
 
 class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A definition on the map. What it is in comes before it."""
+    """A definition on the map. It comes after the classes that enclose it."""
 
     path: str
     line: int
@@ -71,7 +71,7 @@ def budget(options: Mapping[str, str]) -> int:
 
 
 def distance(path: str, origin: str) -> int:
-    """Directories to go up and down from one file to another."""
+    """Count the steps up and down the directory tree from one file to another."""
     folders, other = path.split("/")[:-1], origin.split("/")[:-1]
     common = 0
     while common < min(len(folders), len(other)) and folders[common] == other[common]:
@@ -80,7 +80,7 @@ def distance(path: str, origin: str) -> int:
 
 
 def nearest(paths: Iterable[str], origin: str) -> list[str]:
-    """Paths, those nearest to a file first."""
+    """Sort paths by their distance from a file."""
     return sorted(paths, key=lambda path: (distance(path, origin), path))
 
 
@@ -90,12 +90,12 @@ def make(
     """Return the map for a task.
 
     Args:
-        outlines: of the files that are looked at, by path; empty ones where a language is not known.
+        outlines: the outline of each candidate file, by path; empty for an unknown language.
         path: the task's file.
         own: the further files that it names.
-        goal: of the task.
-        size: what is to be shown of it, in tokens.
-        files: how many there are, those that are not looked at among them.
+        goal: the task's goal.
+        size: the limit of the map, in tokens.
+        files: the number of files, including those that are not candidates.
     """
     limit = tokens.room(KEPT_TIMES * size)
     ranked = rank(outlines, (path, *own), goal)
@@ -173,7 +173,7 @@ def _drawn(lines: Iterable[Line]) -> list[str]:
 
 
 def _fitting(texts: Iterable[str], limit: int) -> list[str]:
-    """Return the first ones that fit, a line each."""
+    """Return the first texts that fit into `limit`, one a line."""
     kept, used = list[str](), 0
     for text in texts:
         used += _bytes(text)

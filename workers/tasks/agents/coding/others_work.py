@@ -90,7 +90,7 @@ class OthersWork:
         edits = self._own_side({edit.path: edit for edit in (await self._checkout.collect()).edits}, paths)
         changes, work = await self._read(edits)
         restoration = await asyncio.to_thread(
-            work.restore, _changed(edits), self._guard(changes, is_told=None)
+            work.restore, _changed(edits), self._guard(changes, is_notified=None)
         )
         undoings = [undoing._replace(question="") for undoing in restoration.undoings]
         self._notices |= notices_of(undoings)
@@ -102,7 +102,7 @@ class OthersWork:
         edits = self._without_settled(collected)
         changes, work = await self._read(edits)
         restoration = await asyncio.to_thread(
-            work.restore, _changed(edits), self._guard(changes, is_told=False)
+            work.restore, _changed(edits), self._guard(changes, is_notified=False)
         )
         contents = {**work.contents, **restoration.contents}
         edits = self._with_files(
@@ -113,7 +113,9 @@ class OthersWork:
             },
         )
         work = replace(work, contents=contents)
-        undone = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=True))
+        undone = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_notified=True)
+        )
         self._notices |= notices_of(undone.undoings)  # those that were only listed
         merged = [undoing for undoing in restoration.undoings if not undoing.question]
         return Reconciled(
@@ -163,14 +165,14 @@ class OthersWork:
         overlaps = (*reconciled.overlaps, *self._restored)
         return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
 
-    def _guard(self, changes: Sequence[Change], *, is_told: bool | None) -> Callable[[FileVersion], bool]:
+    def _guard(self, changes: Sequence[Change], *, is_notified: bool | None) -> Callable[[FileVersion], bool]:
         """Select the changes of others of which the agent has, or has not, had a notice. None: both."""
         own = {change.number for change in changes if change.task_id in task_ids(self._task)}
 
         def selects(version: FileVersion) -> bool:
             notice = Notice(path=version.path, change=version.change)
             has_notice = version.change <= self._listed or notice in self._notices
-            return version.change not in own and is_told in (None, has_notice)
+            return version.change not in own and is_notified in (None, has_notice)
 
         return selects
 

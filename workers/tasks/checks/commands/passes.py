@@ -72,7 +72,7 @@ class CommandPasses:
         stored = _read(self._path, StoredPass)
         if stored is None or self._earlier_failure() is not None:
             return None
-        # An earlier job's pass says nothing about today's date or package index.
+        # Since an earlier job's pass, the date or the package index may have changed.
         is_fresh = stored.outcome.is_fresh and bool(self.job_id) and stored.job_id == self.job_id
         if not (is_fresh if prepared is None else stored.prepared == prepared):
             return None

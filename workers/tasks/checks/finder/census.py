@@ -33,7 +33,7 @@ class Census:
     def __init__(self, listing: ProblemList) -> None:
         self.is_partial, self.may_be_chain = listing.is_partial, listing.may_be_chain
         self.problems: list[Counted] = []
-        """In the order of their paths and lines."""
+        """The problems, sorted by path and line."""
         self.counts = Counter[int]()
         """The number of problems with each identity."""
         for problem in listing.problems:

@@ -17,7 +17,7 @@ from codeconvoy.workers.tasks.checks.finder.report_formats import read_report
 from codeconvoy.workers.tasks.checks.finder.text_formats import MAX_LINE_CHARS, Resolve, is_pytest, read_text
 
 _FIRST_SHELL_STATUS = 124
-"""From here on, a status means a time-out, a program that could not start, or a signal."""
+"""A status of at least this means a timeout, a program that could not start, or a signal."""
 _REWRITTEN = "the finder rewrites this file; run it, and keep what it writes"
 _NO_MATCH = (1, 123)
 """The status of a search without a match, and that of xargs after one."""
@@ -81,7 +81,7 @@ class FinderRun:
     root: str = ""
     """The absolute path of the repository, as the finder saw it."""
     reports: Mapping[str, bytes] = field(default_factory=dict)
-    """Those of `named_reports` that it has written."""
+    """The files of `named_reports` that the finder has written."""
     rewritten: Sequence[str] = ()
     """The files of the repository that it has changed in its copy."""
 

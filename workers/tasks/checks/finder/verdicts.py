@@ -33,7 +33,7 @@ class Miss(NamedTuple):
     @property
     def output(self) -> str:
         """The first problems, one a line."""
-        more = [f"and {len(self.problems) - MAX_SHOWN:,} more"] * (len(self.problems) > MAX_SHOWN)
+        more = [f"and {len(self.problems) - MAX_SHOWN:,} more"] if len(self.problems) > MAX_SHOWN else []
         return "\n".join((*map(str, self.problems[:MAX_SHOWN]), *more))
 
 

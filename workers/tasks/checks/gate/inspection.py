@@ -71,7 +71,7 @@ class Inspection:
             await self._diff(head, position - 1, position),
         )
         changed = list[CheckFinding]()
-        if basis is Basis.UNCHECKED:  # a later change may mend the rest, and the job would then succeed
+        if basis is Basis.UNCHECKED:  # a later change may fix the rest, and the job would then succeed
             outputs = (text for run in self.memory.runs_on(0) for text in (run.output, run.cause))
             failures = [test for output in outputs for test in find_failed_tests(output) or [output]]
             rewritten = by_runs.failing_among(own.tests.edited, failures)

@@ -151,7 +151,7 @@ def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
 
 
 def _on_red_head(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
-    """Let proposals land, since it may take several of them to mend the head."""
+    """Let proposals land, since it may take several of them to fix the head."""
     untried = [prefix for prefix in range(1, evidence.size + 1) if not evidence.whole_runs(prefix)]
     if evidence.is_half_landed and untried:
         return RunChecks(tuple(untried[: evidence.width]))

@@ -90,26 +90,26 @@ class WarmStart:
                 return False
             return tool.is_usable(compare(build))
 
-        found: dict[BuildTool, _Found] = {}
+        caches: dict[BuildTool, _Found] = {}
         outdated: set[str] = set()
         for tool in BUILD_TOOLS:
-            one = stored.find(digest(key, tool.name), partial(fits, tool))
-            if one is not None and (build := one.manifest.build) is not None:
+            candidate = stored.find(digest(key, tool.name), partial(fits, tool))
+            if candidate is not None and (build := candidate.manifest.build) is not None:
                 difference = compare(build)
-                found[tool] = _Found(one, build, difference)
+                caches[tool] = _Found(candidate, build, difference)
                 outdated.update(difference.paths, tool.outdated(difference, tree.files))
         files = prepared
-        if found:
-            built_ns = max(one.build.ended_ns for one in found.values())
-            parts = (*filter(None, [prepared]), *(one.stored for one in found.values()))
+        if caches:
+            built_ns = max(cache.build.ended_ns for cache in caches.values())
+            parts = (*filter(None, [prepared]), *(cache.stored for cache in caches.values()))
             files = Prepared.joined(parts, frozenset(outdated), built_ns)
-        return cls(stored, key, tree, prepared, found, files)
+        return cls(stored, key, tree, prepared, caches, files)
 
     def describe(self, log: CommandLog) -> None:
         """Name the caches in the log, if there are any."""
         if self.found:
             log.note(
-                f"[starts with the build caches of the base: {', '.join(one.name for one in self.found)}]"
+                f"[starts with the build caches of the base: {', '.join(cache.name for cache in self.found)}]"
             )
 
     async def keep(self, command: str, sandbox: Sandbox, was_killed: bool) -> None:

@@ -37,7 +37,6 @@ class Checkouts:
 
     @property
     def files(self) -> FileReader:
-        """The reader of the workspaces."""
         return self._files
 
     async def open(
@@ -178,4 +177,4 @@ def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
 def has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
     """Return whether the edits of a draft are among these changes."""
     # A conflict is resolved in the same round, or by a person in a later one.
-    return any(one.task_id == draft.task_id and one.round >= draft.round for one in changes)
+    return any(change.task_id == draft.task_id and change.round >= draft.round for change in changes)

@@ -63,21 +63,23 @@ async def collect(work: CheckoutFiles, limit: int) -> Collected:
 
 def _collect_files(work: CheckoutFiles, limit: int) -> Collected:
     listing = work.list()
-    made = find_edits(work, listing, limit)
-    edited = {edit.path for edit in made.changes}
+    edits = find_edits(work, listing, limit)
+    edited = {edit.path for edit in edits.changes}
     reads = work.known.read_in(work.tree)
     return Collected(
         snapshot=work.tree.number,
-        edits=made.changes,
+        edits=edits.changes,
         reads={
             path: number
             for path, number in reads.items()
             if path not in edited and not work.tree.obstacle(path)
         },
         searched=frozenset(work.known.reads.searched - reads.keys() - edited),
-        left_out={**made.left_out, **_moved_submodules(work)},
+        left_out={**edits.left_out, **_moved_submodules(work)},
         ignored=listing.ignored,
-        untracked=[one.path for one in made.changes if not (one.before or one.path in work.index.added)],
+        untracked=[
+            change.path for change in edits.changes if not (change.before or change.path in work.index.added)
+        ],
     )
 
 
@@ -106,7 +108,9 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
     edits: list[FileChange] = []
     left_out = dict(listing.left_out)
     with Directory(work.path) as directory:
-        touched = {path for path, about in listing.files.items() if not work.known.is_untouched(path, about)}
+        touched = {
+            path for path, status in listing.files.items() if not work.known.is_untouched(path, status)
+        }
         reader = BlobReader(directory, work.tree, listing, touched)
         if shared := reader.out_of_lfs - listing.files.keys():
             return find_edits(work, work.list(shared), room)
@@ -117,17 +121,17 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
         ]
         # New files come last: they may be many, and nobody's work.
         for path in sorted(own, key=lambda path: (path not in work.tree.files, path)):
-            about, known = listing.files[path], work.tree.files.get(listing.original(path))
+            stat_result, known = listing.files[path], work.tree.files.get(listing.original(path))
             # A large file that is as the snapshot has it takes no room.
             content = reader.read(path, max(room, work.tree.length(known) if known else 0) + 1)
             if content is None:  # a running program has just removed it
                 continue
-            after = Entry(blob=blob_id(content), mode=mode_of(about))
+            after = Entry(blob=blob_id(content), mode=mode_of(stat_result))
             # The log has the content of a file whose mode alone has changed.
             length = 0 if known is not None and after.blob == known.blob else len(content)
             if after == known:
-                if time.time_ns() - about.st_ctime_ns > TICK_SECONDS * 10**9:
-                    work.known.note_untouched({path: about})
+                if time.time_ns() - stat_result.st_ctime_ns > TICK_SECONDS * 10**9:
+                    work.known.note_untouched({path: stat_result})
             elif (
                 obstacle := listing.obstacle(path)
                 or reader.obstacle(path, after, content)
@@ -139,9 +143,11 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
             else:
                 room -= length
                 edits.append(FileChange(path, known, after, content))
-    gone = listing.gone - left_out.keys()
-    left_out |= {path: obstacle for path in gone if (obstacle := work.tree.obstacle(path))}
-    edits += [FileChange(path, work.tree.files[path], None, None) for path in sorted(gone - left_out.keys())]
+    deleted = listing.gone - left_out.keys()
+    left_out |= {path: obstacle for path in deleted if (obstacle := work.tree.obstacle(path))}
+    edits += [
+        FileChange(path, work.tree.files[path], None, None) for path in sorted(deleted - left_out.keys())
+    ]
     return Differences(tuple(edits), left_out)
 
 

@@ -56,9 +56,9 @@ class Conversions:
                 self._of_bases[paths.base] = self.find(paths.base.files)
             paths = [path for path in (*self._of_bases[paths.base], *paths.changes) if path in paths]
         if new := [path for path in paths if path not in self._known and is_utf8(path)]:
-            with Attributes(self.rules) as found:
+            with Attributes(self.rules) as attributes:
                 self._known.update(
-                    {path: Conversion(found.filter_of(path), found.is_crlf(path)) for path in new}
+                    {path: Conversion(attributes.filter_of(path), attributes.is_crlf(path)) for path in new}
                 )
         return {path: self._known[path] for path in paths if self._known.get(path, _NONE) != _NONE}
 

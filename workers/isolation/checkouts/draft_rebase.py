@@ -32,7 +32,10 @@ def rebase_draft(
     draft, session = stored.proposal.payload, stored.session
     assert isinstance(draft, Proposed), "a draft holds edits"
     move, merged = _merge_edits(edits, old, new)
-    rebased = [Edit(path=one.path, base=one.before, result=one.after, content=one.content) for one in merged]
+    rebased = [
+        Edit(path=change.path, base=change.before, result=change.after, content=change.content)
+        for change in merged
+    ]
     used = {*draft.reads, *(read.path for read in draft.earlier), *(edit.path for edit in draft.edits)}
     changed = sorted(used & move.files.keys())
     if session is not None and draft.began == UNKNOWN_START:  # its known files include its own edits
@@ -73,7 +76,7 @@ def cherry_pick(tree: SnapshotTree, before: SnapshotTree, after: SnapshotTree) -
         edits.append(FileChange(path, before.files.get(path), entry, content))
     move, merged = _merge_edits(edits, before, tree)
     return with_edits(
-        tree, [one for one in merged if not (one.path in move.conflicts or original_of(one.path))]
+        tree, [change for change in merged if not (change.path in move.conflicts or original_of(change.path))]
     )
 
 

@@ -51,11 +51,9 @@ class FileTable(Mapping[str, Entry]):
         return self.total("files", lambda path, entry: 1)
 
     def items(self) -> ItemsView[str, Entry]:
-        """Return all paths with their entries."""
         return self._whole().items()
 
     def values(self) -> ValuesView[Entry]:
-        """Return all entries."""
         return self._whole().values()
 
     def changed(self, changes: Changes) -> "FileTable":
@@ -78,10 +76,10 @@ class FileTable(Mapping[str, Entry]):
         base = self.base
         if predicate not in base.selections:
             base.selections[predicate] = {
-                path: one for path, one in base.files.items() if predicate(path, one)
+                path: entry for path, entry in base.files.items() if predicate(path, entry)
             }
-        kept = {path: one for path, one in base.selections[predicate].items() if path not in self.changes}
-        return kept | {path: one for path, one in present(self.changes).items() if predicate(path, one)}
+        kept = {path: entry for path, entry in base.selections[predicate].items() if path not in self.changes}
+        return kept | {path: entry for path, entry in present(self.changes).items() if predicate(path, entry)}
 
     def total(self, name: str, measure: Callable[[str, Entry], int]) -> int:
         """Return the sum of a measure over all entries. The sum for the base is cached under `name`."""
@@ -111,7 +109,6 @@ def present(changes: Changes) -> dict[str, Entry]:
 
 
 def is_submodule(path: str, entry: Entry) -> bool:
-    """Select the submodules of a table."""
     return entry.mode is Mode.SUBMODULE
 
 

@@ -115,8 +115,8 @@ def _commit_at(directory: Directory, branch: str) -> str:
     if loose is not None:
         return loose.decode("ascii", "replace").strip()
     packed = os.fsdecode(directory.read(".git/packed-refs", _MAX_REFS_BYTES) or b"")
-    before, found, _ = packed.partition(f" {branch.removeprefix('.git/')}\n")
-    return before[-40:] if found else ""
+    before, separator, _ = packed.partition(f" {branch.removeprefix('.git/')}\n")
+    return before[-40:] if separator else ""
 
 
 def move_repository(

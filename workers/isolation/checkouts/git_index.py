@@ -36,7 +36,7 @@ class GitIndex:
         self._files, self._paths = files, [path for _, path, _ in entries]
         self._offsets = array("Q", accumulate(map(len, rows), initial=_HEADER.size))
         self.content = _index_file(len(rows), rows)
-        self.modified_ns = next((about.st_mtime_ns for about in known.values()), 0)
+        self.modified_ns = next((status.st_mtime_ns for status in known.values()), 0)
         """The modification time of most known files, which are written together."""
 
     def patched(self, files: FileTable, written: Mapping[str, os.stat_result | None]) -> bytes:
@@ -49,7 +49,9 @@ class GitIndex:
         paths, offsets, old = self._paths, self._offsets, memoryview(self.content)
         parts: list[bytes | memoryview] = []
         count, done = len(paths), 0
-        for name, path in sorted((os.fsencode(one), one) for one in {*files.since(self._files), *written}):
+        for name, path in sorted(
+            (os.fsencode(changed), changed) for changed in {*files.since(self._files), *written}
+        ):
             at = bisect_left(paths, name, done, key=os.fsencode)
             parts.append(old[offsets[done] : offsets[at]])
             was_there = paths[at : at + 1] == [path]

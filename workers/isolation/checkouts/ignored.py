@@ -42,7 +42,7 @@ def generated_rules(tracked: FileTable) -> str:
         tracked: files of the repository. New files beside them are ignored only by its own rules.
     """
     paths = tracked.select(_looks_generated)
-    kept = {path[: found.end()] for path in paths for found in _OF_PEOPLE.finditer(path)}
+    kept = {path[: match.end()] for path in paths for match in _OF_PEOPLE.finditer(path)}
     literal = (_SPECIAL.sub(r"\\\1", folder) for folder in sorted(kept))
     return _GENERATED + "".join(f"!/{folder}/\n" for folder in literal)
 
@@ -89,7 +89,6 @@ class IgnoreRules:
         return self._folders[parent] or self._repository.path_is_ignored(path)
 
     def close(self) -> None:
-        """Remove the temporary files."""
         self._cleanup.close()
 
     @cached_property

@@ -73,9 +73,9 @@ class _Search:
         work = self._work
         if any(map(self._is_output_folder, parents_of(root))):
             return
-        for path, about in self._list(root).items():
+        for path, status in self._list(root).items():
             is_known = path in work.tree.files or path in work.secrets.paths or work.tree.obstacle(path)
-            if is_known or work.known.is_prepared(path, about) or self._generated.is_ignored(path):
+            if is_known or work.known.is_prepared(path, status) or self._generated.is_ignored(path):
                 continue
             name = path.rpartition("/")[2]
             if _OUTPUT_NAME.fullmatch(name):
@@ -91,10 +91,10 @@ class _Search:
             parent, _, name = (path := waiting.pop()).rpartition("/")
             with contextlib.suppress(OSError):  # a running program has just removed it
                 with self._directory.folder(parent) as folder:
-                    about = os.stat(name, dir_fd=folder, follow_symlinks=False)
-                if stat.S_ISREG(about.st_mode):
-                    files[path] = about
-                elif stat.S_ISDIR(about.st_mode) and not self._is_output_folder(path):
+                    status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+                if stat.S_ISREG(status.st_mode):
+                    files[path] = status
+                elif stat.S_ISDIR(status.st_mode) and not self._is_output_folder(path):
                     names = self._names_in(path)
                     if (room := room - len(names)) < 0:
                         return {}

@@ -31,7 +31,7 @@ class KnownVersions:
 
     def note_untouched(self, files: Mapping[str, os.stat_result]) -> None:
         """Note that these files hold the snapshot's content."""
-        self._untouched |= {path: _Stamp(about.st_ino, about.st_ctime_ns) for path, about in files.items()}
+        self._untouched |= {path: _Stamp(status.st_ino, status.st_ctime_ns) for path, status in files.items()}
 
     def is_untouched(self, path: str, about: os.stat_result) -> bool:
         """Whether a file is known to hold the snapshot's content."""

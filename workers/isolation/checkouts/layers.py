@@ -64,7 +64,7 @@ class Layer:
     @cached_property
     def ranked_folders(self) -> list[str]:
         """The folders that hold files, beginning with those in which an agent is most likely to read."""
-        return sorted(self.by_folder, key=lambda one: -sum(map(_interest, self.by_folder[one])))
+        return sorted(self.by_folder, key=lambda folder: -sum(map(_interest, self.by_folder[folder])))
 
     def files_outside(self, excluded: Container[str]) -> Iterator[str]:
         """Yield the files that are neither excluded nor in an excluded folder."""

@@ -36,8 +36,8 @@ class Pointer(NamedTuple):
     @classmethod
     def parse(cls, text: bytes) -> "Pointer | None":
         """Return the pointer that a blob holds, if it is one."""
-        found = _POINTER.fullmatch(text)
-        return cls(int(found[2]), found[1].decode(), text) if found else None
+        match = _POINTER.fullmatch(text)
+        return cls(int(match[2]), match[1].decode(), text) if match else None
 
     @property
     def path(self) -> Path:

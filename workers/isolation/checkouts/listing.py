@@ -74,12 +74,12 @@ def list_files(
         waiting = [""]
         while waiting:
             waiting += walk.visit(waiting.pop())
-    found = walk.found
+    listing = walk.found
     expected: Iterable[str] = files
     if overlay is not None:
         expected = (*overlay.layer.files_outside(walk.shared), *files.since(overlay.layer.files))
-    found.gone.update(path for path in expected if path not in found.files and path in files)
-    return found
+    listing.gone.update(path for path in expected if path not in listing.files and path in files)
+    return listing
 
 
 class _Walk:

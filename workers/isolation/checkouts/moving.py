@@ -81,16 +81,16 @@ class Mover:
         labels = await self._newer.labels(work.tree.number, number)
         newest = await self._newer.read(number)
         listing = await asyncio.to_thread(work.list, {*labels, *newest.files.since(work.tree.files)})
-        made = await asyncio.to_thread(find_edits, work, listing)
-        edits = {edit.path: edit for edit in made.changes}
+        differences = await asyncio.to_thread(find_edits, work, listing)
+        edits = {edit.path: edit for edit in differences.changes}
         best, conflicts = Move(work.tree), dict[str, str]()
         low, high, target = work.tree.number + 1, number, number
         while low <= high:
             tree = newest if target == number else await self._newer.read(target)
             move = await asyncio.to_thread(plan_move, work.tree, tree, edits, labels)
             # What can't be proposed is still the program's work.
-            for path in made.left_out.keys() & move.files.keys():
-                move.conflicts[path] = made.left_out[path]
+            for path in differences.left_out.keys() & move.files.keys():
+                move.conflicts[path] = differences.left_out[path]
             # The rules of a submodule that comes or goes cover none of the program's files.
             apart = tuple(f"{path}/" for path in tree.submodules.keys() ^ work.tree.submodules.keys())
             for path in () if with_markers else move.files:
@@ -102,12 +102,14 @@ class Mover:
                 conflicts, high = move.conflicts, target - 1
             target = (low + high + 1) // 2
         is_moved = best.tree is not work.tree
-        if is_moved and not await asyncio.to_thread(self._apply, best, listing, made, clear=with_markers):
+        if is_moved and not await asyncio.to_thread(
+            self._apply, best, listing, differences, clear=with_markers
+        ):
             return None
         merged = {path for path in best.merged if path not in best.conflicts}
         updated = best.files.keys() - merged - best.conflicts.keys()
-        found = best.conflicts or conflicts
-        return Moved(best.tree.number, tuple(sorted(updated)), tuple(sorted(merged)), found)
+        all_conflicts = best.conflicts or conflicts
+        return Moved(best.tree.number, tuple(sorted(updated)), tuple(sorted(merged)), all_conflicts)
 
     def _apply(self, move: Move, listing: Listing, made: Differences, *, clear: bool) -> bool:
         """Write a newer snapshot. False if the program has just changed one of the files, or something else
@@ -144,9 +146,13 @@ class Mover:
         older, tree, before = work.tree, move.tree, work.commits.snapshot
         work.tree = tree
         work.known.forget(move.files)
-        known = {path: about for path, about in listing.files.items() if work.known.is_untouched(path, about)}
-        known |= {path: about for path, about in written.items() if move.files[path] == tree.files.get(path)}
-        work.known.reads.watch({path: about for path, about in written.items() if path in tree.files})
+        known = {
+            path: status for path, status in listing.files.items() if work.known.is_untouched(path, status)
+        }
+        known |= {
+            path: status for path, status in written.items() if move.files[path] == tree.files.get(path)
+        }
+        work.known.reads.watch({path: status for path, status in written.items() if path in tree.files})
         for path, submodule in tree.submodules.items():
             if submodule is not older.submodules.get(path):
                 make_submodule(directory, path, submodule, known)
@@ -162,8 +168,8 @@ class Mover:
         indexed = committed.committed.changed(dict.fromkeys(work.index.removed))
         rewritten = {
             path: known.get(path) if indexed.get(path) == tree.files.get(path) else None
-            for path, about in {**listing.files, **written}.items()
-            if about.st_mtime_ns != work.template.modified_ns
+            for path, status in {**listing.files, **written}.items()
+            if status.st_mtime_ns != work.template.modified_ns
         }
         index = work.template.patched(indexed, rewritten)
         if tip and move_repository(

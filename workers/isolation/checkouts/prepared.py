@@ -110,9 +110,9 @@ class Prepared:
                     contextlib.suppress(FileNotFoundError, NotADirectoryError),
                     checkout.folder(parent) as at,
                 ):
-                    about = os.stat(name, dir_fd=at, follow_symlinks=False)
-                    if about.st_mtime_ns <= self.built_ns:
-                        times = about.st_atime_ns, max(time.time_ns(), self.built_ns + 1)
+                    status = os.stat(name, dir_fd=at, follow_symlinks=False)
+                    if status.st_mtime_ns <= self.built_ns:
+                        times = status.st_atime_ns, max(time.time_ns(), self.built_ns + 1)
                         os.utime(name, ns=times, dir_fd=at, follow_symlinks=False)
 
     async def restore(self, sandbox: Sandbox) -> None:
@@ -138,7 +138,12 @@ class Prepared:
         return self._existing(LAYER, parts)
 
     def _existing(self, kind: str, parts: tuple[str, ...]) -> list[Path]:
-        return [path for one in self._directories for part in parts if (path := one / kind / part).exists()]
+        return [
+            path
+            for directory in self._directories
+            for part in parts
+            if (path := directory / kind / part).exists()
+        ]
 
     def _mountable(self, sandbox: Sandbox, parts: tuple[str, ...]) -> list[Path]:
         user = sandbox.checkout.stat().st_uid
@@ -207,9 +212,9 @@ def measure(path: Path) -> int:
     """Return the bytes of memory that a copy of a file or directory takes."""
     size, waiting = 0, [str(path)]
     while waiting:
-        about = os.lstat(name := waiting.pop())
-        size += in_pages(about.st_size)
-        if stat.S_ISDIR(about.st_mode):
+        status = os.lstat(name := waiting.pop())
+        size += in_pages(status.st_size)
+        if stat.S_ISDIR(status.st_mode):
             waiting += (f"{name}/{entry}" for entry in os.listdir(name))
     return size
 
@@ -232,7 +237,7 @@ def copy_new(
     source: Path,
     target: Path,
     owner: os.stat_result,
-    shortcut: Callable[[str, str, os.stat_result], bool] = lambda source, target, about: False,
+    shortcut: Callable[[str, str, os.stat_result], bool] = lambda source, target, status: False,
 ) -> None:
     """Copy a file or directory with its times. Nothing is replaced, and no symlink is followed.
 

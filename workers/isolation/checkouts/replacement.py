@@ -129,8 +129,11 @@ def _rename(source: int, name: str, target: int, new_name: str, how: _How) -> No
 def _is_same(staging: Directory, name: str, expected: os.stat_result) -> bool:
     """Return whether a file that was moved away is the expected one, unchanged."""
     with staging.folder("") as folder:
-        about = os.stat(name, dir_fd=folder, follow_symlinks=False)
-    now, then = ((one.st_ino, one.st_mtime_ns, one.st_size, one.st_mode) for one in (about, expected))
+        status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+    now, then = (
+        (version.st_ino, version.st_mtime_ns, version.st_size, version.st_mode)
+        for version in (status, expected)
+    )
     return now == then
 
 

@@ -112,9 +112,11 @@ class WorkspaceRepositories:
             repo = self.store.repo
             # A person may have rebased the result branch onto a history with another root.
             related = [head for head in heads if repo.merge_base(head, commit) is not None]
-            found = incoming(repo, commit, related) if related else changed_files(repo, heads[0], commit)
-            if found is not None:
-                unlisted |= {path: sides for path, sides in found.items() if not is_normal(path)}
+            differences = (
+                incoming(repo, commit, related) if related else changed_files(repo, heads[0], commit)
+            )
+            if differences is not None:
+                unlisted |= {path: sides for path, sides in differences.items() if not is_normal(path)}
                 heads = (commit, *(head for head in related if not contains(repo, commit, head)))
         return heads, unlisted
 
@@ -124,12 +126,12 @@ class WorkspaceRepositories:
         return History(self.store, heads, self.store.copy_tags(self.source.repo), HEADS + WORK_BRANCH, bases)
 
     def _copy_bases(self) -> BaseBranches:
-        found = find_base_branches(self.source, self._ref_branch)
-        tips = {name: tip for name, tip in found.tips.items() if name != HEADS + WORK_BRANCH}
+        base_branches = find_base_branches(self.source, self._ref_branch)
+        tips = {name: tip for name, tip in base_branches.tips.items() if name != HEADS + WORK_BRANCH}
         try:
-            return replace(found, tips={name: tip for name, tip in tips.items() if self._add(tip)})
-        except BadInput as bad:  # most work does not look at them
-            logger.warning("checkouts lack the user's branches: %s", bad)
+            return replace(base_branches, tips={name: tip for name, tip in tips.items() if self._add(tip)})
+        except BadInput as error:  # most work does not look at them
+            logger.warning("checkouts lack the user's branches: %s", error)
             return BaseBranches()
 
     def submodules(self, files: FileTable) -> Submodules:
@@ -147,13 +149,15 @@ class WorkspaceRepositories:
                     continue
                 path = folder + name
                 try:
-                    found = self._submodules.get((path, entry.blob)) or self._open(parent, inside, name, room)
-                except BadInput as bad:
-                    result.missing[path] = f"the submodule is empty: {bad.reason}. {bad.remedy}"
+                    submodule = self._submodules.get((path, entry.blob)) or self._open(
+                        parent, inside, name, room
+                    )
+                except BadInput as error:
+                    result.missing[path] = f"the submodule is empty: {error.reason}. {error.remedy}"
                     continue
-                result.found[path] = self._submodules[path, entry.blob] = found
-                room -= found.size
-                waiting.append((f"{path}/", found.history.store.files, found))
+                result.found[path] = self._submodules[path, entry.blob] = submodule
+                room -= submodule.size
+                waiting.append((f"{path}/", submodule.history.store.files, submodule))
         return result
 
     def copy_lfs(
@@ -161,7 +165,7 @@ class WorkspaceRepositories:
     ) -> dict[str, str]:
         """Copy the contents of LFS files. Returns the paths that stay pointers, with the reason."""
         owners = {"": (self.source, self.store)}
-        owners |= {f"{path}/": (one.source, one.history.store) for path, one in submodules.items()}
+        owners |= {f"{path}/": (opened.source, opened.history.store) for path, opened in submodules.items()}
         grouped: dict[str, dict[str, Pointer]] = {}
         for path, pointer in pointers.items():
             grouped.setdefault(max(filter(path.startswith, owners), key=len), {})[path] = pointer
@@ -170,7 +174,9 @@ class WorkspaceRepositories:
             source, store = owners[folder]
             reasons = self.lfs.copy(own.values(), source, store.directory)
             missing |= {
-                path: f"it is a pointer: {reasons[one]}" for path, one in own.items() if one in reasons
+                path: f"it is a pointer: {reasons[pointer]}"
+                for path, pointer in own.items()
+                if pointer in reasons
             }
         return missing
 

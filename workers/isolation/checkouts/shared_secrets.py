@@ -22,7 +22,7 @@ class SharedSecrets:
         self.paths = frozenset(placed)
         self._tree = tree
         self._secrets = [
-            (path, secret.encode(), [one.encode() for one in spellings(secret)])
+            (path, secret.encode(), [spelling.encode() for spelling in spellings(secret)])
             for path, file in placed.items()
             for secret in file.secrets
         ]

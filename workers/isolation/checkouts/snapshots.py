@@ -261,13 +261,13 @@ class Snapshots:
             base, cache = view.base, self._files.cache
 
             def begin() -> _Known:
-                found = self._in_use.get((workspace, base.commit))
-                if found is None:
+                repository = self._in_use.get((workspace, base.commit))
+                if repository is None:
                     source = open_base(base, cache)
-                    found = WorkspaceRepositories(
+                    repository = WorkspaceRepositories(
                         source, base.ref, cache, self._files.submodule_hosts, workspace
                     )
-                return _Known(base.commit, found, found.new_contents())
+                return _Known(base.commit, repository, repository.new_contents())
 
             known = await asyncio.to_thread(begin)
             self._in_use[workspace, base.commit] = known.repositories

@@ -43,9 +43,9 @@ def read_declared(gitmodules: bytes) -> Mapping[str, Declared]:
         return {}
     values = dict(item.partition("\n")[::2] for item in listed.split("\0"))
     return {
-        path: Declared(found[1], path, values.get(f"submodule.{found[1]}.url", ""))
+        path: Declared(match[1], path, values.get(f"submodule.{match[1]}.url", ""))
         for key, path in values.items()
-        if (found := re.fullmatch(r"submodule\.(.+)\.path", key))
+        if (match := re.fullmatch(r"submodule\.(.+)\.path", key))
     }
 
 
@@ -75,9 +75,9 @@ def open_submodule(
 
 def host_of(url: str) -> str:
     """Return the host of a URL in lower case; empty for a path or an unusual URL."""
-    found = _URL.match(url)
+    match = _URL.match(url)
     # git takes text in brackets for the host, wherever that is, and also if it is percent-encoded.
-    return found["host"].lower() if found and "[" not in unquote(url) else ""
+    return match["host"].lower() if match and "[" not in unquote(url) else ""
 
 
 def resolve_url(url: str, parent: str) -> str:

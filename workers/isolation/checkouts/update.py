@@ -78,12 +78,12 @@ def plan_move(
     others = {path: new.files[path] for path in paths if path in new.files}
     mine = {path: entry for path, entry in base.items() if path not in edits}
     mine |= {path: edit.after for path, edit in edits.items() if edit.after is not None}
-    made = {
+    edited = {
         edit.after.blob: edit.content for edit in edits.values() if edit.after and edit.content is not None
     }
 
     def read(blob: str) -> bytes:
-        return made[blob] if blob in made else (new if blob in new.contents else old).contents.read(blob)
+        return edited[blob] if blob in edited else (new if blob in new.contents else old).contents.read(blob)
 
     tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
     if tree.clashes:
@@ -111,8 +111,8 @@ def _unite(merged: MergedTree, new: SnapshotTree) -> MergedTree:
     names = names_above(clash.path for clash in merged.clashes)
     with Attributes(
         {name: new.contents.read(new.files[name].blob) for name in names if name in new.files}
-    ) as found:
-        return unite(merged, found.is_union)
+    ) as attributes:
+        return unite(merged, attributes.is_union)
 
 
 def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:

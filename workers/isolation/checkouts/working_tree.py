@@ -34,9 +34,9 @@ class CheckoutFiles:
         self.known.reads.watch(written)
         if overlay is not None:
             overlay.record_reads()
-            found = self.list().files
-            written = {name: about for name, about in found.items() if name in tree.files}
-            self.known.note_generated(found, written)
+            statuses = self.list().files
+            written = {name: status for name, status in statuses.items() if name in tree.files}
+            self.known.note_generated(statuses, written)
         time.sleep(TICK_SECONDS)  # every later change has another time
         self.known.note_untouched(written)
 

@@ -71,7 +71,7 @@ class Reads:
 
     def watch(self, files: Mapping[str, os.stat_result]) -> None:
         """Take files for unread, as they are now."""
-        self._known |= {path: (about.st_ino, about.st_atime_ns) for path, about in files.items()}
+        self._known |= {path: (status.st_ino, status.st_atime_ns) for path, status in files.items()}
 
     def watch_new(self, files: Mapping[str, os.stat_result], among: Container[str]) -> None:
         """Watch those files that are `among` some paths and not watched yet."""
@@ -93,10 +93,10 @@ class Reads:
         """
         new = {path: time for path, time in (opened or {}).items() if path not in self._known}
         for path, (inode, time) in self._known.items():
-            about = files.get(path)
+            status = files.get(path)
             # What has another inode was replaced: its time tells nothing.
-            if about is not None and about.st_ino == inode and about.st_atime_ns != time:
-                new[path] = about.st_atime_ns
+            if status is not None and status.st_ino == inode and status.st_atime_ns != time:
+                new[path] = status.st_atime_ns
         self.watch({path: files[path] for path in new if path in files})
         single, searched = split_reads(
             {path: time for path, time in new.items() if not _is_read_by_git(path)}

@@ -36,12 +36,12 @@ async def permitted_address(
         with contextlib.suppress(OSError):  # it has no address now
             here.update(await _look_up(name))
     try:
-        found = await _look_up(host)
+        resolved = await _look_up(host)
     except OSError as error:
         if error.errno == socket.EAI_AGAIN and not by_proxy:
             raise
         return host if by_proxy and "." in host.strip(".") else None
-    return choose_address(found, here)
+    return choose_address(resolved, here)
 
 
 def choose_address(found: Sequence[_Address], refused: Collection[_Address]) -> str | None:
@@ -58,13 +58,13 @@ def is_public(address: _Address) -> bool:
 
 
 async def _look_up(host: str) -> Sequence[_Address]:
-    found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    return [ipaddress.ip_address(str(address[0]).split("%")[0]) for *_, address in found]
+    results = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    return [ipaddress.ip_address(str(address[0]).split("%")[0]) for *_, address in results]
 
 
 def _own_addresses() -> Iterator[_Address]:
     """Yield the internet addresses of this machine."""
     for addresses in psutil.net_if_addrs().values():
-        for one in addresses:
-            if one.family in (socket.AF_INET, socket.AF_INET6):
-                yield ipaddress.ip_address(one.address.split("%")[0])
+        for address in addresses:
+            if address.family in (socket.AF_INET, socket.AF_INET6):
+                yield ipaddress.ip_address(address.address.split("%")[0])

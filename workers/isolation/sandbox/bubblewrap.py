@@ -99,26 +99,26 @@ def bubblewrap_arguments(
     """
     nobody = str(places.NOBODY)
     # The network is the sandbox's own already.
-    made = [program, "--unshare-all", "--share-net", "--unshare-user", "--die-with-parent", "--new-session"]
-    made += ["--cap-drop", "ALL", "--uid", nobody, "--gid", nobody, "--seccomp", str(filter_descriptor)]
-    made += ["--proc", "/proc", *_hidden_in_proc(), "--dev", "/dev"]
-    made += ["--bind", f"{STAGE}/{places.SHARED_MEMORY}", "/dev/shm", "--remount-ro", "/dev"]
+    argv = [program, "--unshare-all", "--share-net", "--unshare-user", "--die-with-parent", "--new-session"]
+    argv += ["--cap-drop", "ALL", "--uid", nobody, "--gid", nobody, "--seccomp", str(filter_descriptor)]
+    argv += ["--proc", "/proc", *_hidden_in_proc(), "--dev", "/dev"]
+    argv += ["--bind", f"{STAGE}/{places.SHARED_MEMORY}", "/dev/shm", "--remount-ro", "/dev"]
     for name in SYSTEM:
         if os.path.islink(name):
-            made += ["--symlink", os.readlink(name), name]
+            argv += ["--symlink", os.readlink(name), name]
         else:
-            made += ["--ro-bind-try", name, name]
+            argv += ["--ro-bind-try", name, name]
     for name in system_files():
-        made += ["--ro-bind-try", name, name]
+        argv += ["--ro-bind-try", name, name]
     for name in etc:
-        made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
-    made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]
+        argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
+    argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]
     for directory in (places.TEMPORARY, places.HOME, places.CHECKOUT):
-        made += ["--bind", f"{STAGE}/{directory}", _INSIDE[directory]]
-    made += _host_arguments(view)  # after /tmp, where its paths may be
+        argv += ["--bind", f"{STAGE}/{directory}", _INSIDE[directory]]
+    argv += _host_arguments(view)  # after /tmp, where its paths may be
     for name, value in (variables or {}).items():
-        made += ["--setenv", name, value]
-    return [*made, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
+        argv += ["--setenv", name, value]
+    return [*argv, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
 
 
 def _host_arguments(view: HostView) -> Iterator[str]:

@@ -37,7 +37,7 @@ class Certificates:
         self.as_server = lru_cache(_KEPT_CONTEXTS)(self._issue)
         """Returns the context for the worker's end of a connection that is meant for a host."""
         self.has_authority = decrypts_all or any(
-            one.authorization and one.origin.scheme == "https" for one in web.mirrors
+            mirror.authorization and mirror.origin.scheme == "https" for mirror in web.mirrors
         )
         if self.has_authority:
             import trustme  # slow to import, and many processes never need it
@@ -57,7 +57,7 @@ class Certificates:
 
     def bundle(self) -> bytes:
         """Return all authorities as a PEM file."""
-        return b"".join(one + b"\n" for one in (*self._trusted, *self._own))
+        return b"".join(certificate + b"\n" for certificate in (*self._trusted, *self._own))
 
     def java_store(self) -> bytes:
         """Return all authorities as a PKCS #12 trust store."""

@@ -61,25 +61,28 @@ def create(memory_bytes: int, processes: int, proc: Path = Path("/proc/self")) -
         processes: threads count, as the kernel counts them.
         proc: the directory that lists this process's groups and mounts.
     """
-    found = homes(_read(proc / "cgroup"), _read(proc / "mountinfo"))
+    directories = homes(_read(proc / "cgroup"), _read(proc / "mountinfo"))
     name = f"{_PREFIX}{os.getpid()}-{secrets.token_hex(4)}"
     pids: _Settings = (("pids.max", processes, True),)
-    if "memory" in found or "pids" in found:
+    if "memory" in directories or "pids" in directories:
         memory: _Settings = (
             ("memory.limit_in_bytes", memory_bytes, True),
             ("memory.memsw.limit_in_bytes", memory_bytes, False),
         )
-        wanted = ((found.get("memory"), {"memory": memory}), (found.get("pids"), {"processes": pids}))
+        wanted = (
+            (directories.get("memory"), {"memory": memory}),
+            (directories.get("pids"), {"processes": pids}),
+        )
         groups = (_make(home, name, limits) for home, limits in wanted if home)
         return tuple(group for group in groups if group)
-    if "" not in found:
+    if "" not in directories:
         return ()
     both = {
         "memory": (("memory.max", memory_bytes, True), ("memory.swap.max", 0, False)),
         "processes": pids,
     }
     # A group that holds processes can't have limited children (but for the root): a sibling then.
-    group = _make(found[""], name, both) or _make(found[""].parent, name, both)
+    group = _make(directories[""], name, both) or _make(directories[""].parent, name, both)
     return (group,) if group else ()
 
 
@@ -94,7 +97,7 @@ def homes(cgroup: str, mountinfo: str) -> Mapping[str, Path]:
     for line in cgroup.splitlines():
         _, controllers, path = line.split(":", 2)
         own.update(dict.fromkeys(controllers.split(","), path))
-    found = {}
+    directories = {}
     for line in mountinfo.splitlines():
         fields, _, mounted = line.partition(" - ")
         root, point = fields.split()[3:5]
@@ -103,8 +106,8 @@ def homes(cgroup: str, mountinfo: str) -> Mapping[str, Path]:
         for name in names:
             path = own.get(name, "")
             if path.startswith(root) and ".." not in path.split("/"):
-                found[name] = Path(point) / path[len(root) :].lstrip("/")
-    return found
+                directories[name] = Path(point) / path[len(root) :].lstrip("/")
+    return directories
 
 
 def _make(home: Path, name: str, limits: Mapping[str, _Settings]) -> ControlGroup | None:

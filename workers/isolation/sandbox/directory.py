@@ -134,8 +134,8 @@ class Directory:
 
     def make_folder(self, path: str) -> None:
         """Make sure that a directory exists, replacing anything else at its path."""
-        while (found := self.obstacle(f"{path}/.")) is not None and found != f"{path}/.":
-            parent, _, name = found.rpartition("/")
+        while (blocker := self.obstacle(f"{path}/.")) is not None and blocker != f"{path}/.":
+            parent, _, name = blocker.rpartition("/")
             with self.folder(parent) as folder:
                 os.unlink(name, dir_fd=folder)
         with self.folder(path, create=True):
@@ -147,10 +147,10 @@ class Directory:
         for end in range(1, len(parts) + 1):
             with self.folder("/".join(parts[: end - 1])) as folder:
                 try:
-                    about = os.stat(parts[end - 1], dir_fd=folder, follow_symlinks=False)
+                    status = os.stat(parts[end - 1], dir_fd=folder, follow_symlinks=False)
                 except FileNotFoundError:
                     return None
-            if end == len(parts) or not stat.S_ISDIR(about.st_mode):
+            if end == len(parts) or not stat.S_ISDIR(status.st_mode):
                 return "/".join(parts[:end])
         return None
 
@@ -211,12 +211,12 @@ def read_at(folder: int, name: str, limit: int) -> bytes | None:
     """
     node = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=folder)
     try:
-        about = os.fstat(node)
-        if stat.S_ISLNK(about.st_mode):
+        status = os.fstat(node)
+        if stat.S_ISLNK(status.st_mode):
             return os.fsencode(os.readlink("", dir_fd=node))
-        if not stat.S_ISREG(about.st_mode):
+        if not stat.S_ISREG(status.st_mode):
             return None
-        return _read_node(f"/proc/self/fd/{node}", about.st_mode, limit)
+        return _read_node(f"/proc/self/fd/{node}", status.st_mode, limit)
     finally:
         os.close(node)
 

@@ -23,7 +23,7 @@ class DownloadRules:
     def judge_server(self, origin: WebOrigin) -> str:
         """Return why no request may go to a server, with the remedy; empty if some may."""
         if not self._web.is_mirror(origin):
-            return "" if any(origin == one for one, _ in self._redirects) else _no_registry(origin)
+            return "" if any(origin == target for target, _ in self._redirects) else _no_registry(origin)
         if not self._is_enabled:
             return f"'{origin}' was refused, since downloads are off. Set CONVOY_AGENT_DOWNLOADS=true"
         return ""

@@ -79,8 +79,8 @@ class Forwarding:
         proxy = WebProxy(web, certificates, refused, self.failures, downloads, self._vendors)
         port = await self._serve(proxy.serve, self._sandbox.listen(_PROXY_PORT))
         # Programs use no proxy for the loopback, so a mirror there gets the same port inside.
-        origins = (*(one.origin for one in web.mirrors), *self._vendors)
-        for origin in {one.port: one for one in origins if one.is_local}.values():
+        origins = (*(mirror.origin for mirror in web.mirrors), *self._vendors)
+        for origin in {candidate.port: candidate for candidate in origins if candidate.is_local}.values():
             is_decrypted = origin.scheme == "https" and proxy.reads_requests(origin)
             context = certificates.as_server(origin.host) if is_decrypted else None
             await self._serve(partial(proxy.serve_mirror, origin), self._sandbox.listen(origin.port), context)

@@ -61,7 +61,6 @@ class Namespaces:
         return True
 
     def close(self) -> None:
-        """Close all descriptors."""
         for listener in self.listeners:
             listener.close()
         for descriptor in (*self.spaces, self.root):

@@ -90,7 +90,7 @@ class _Shares:
                     other.keep_watches(even)
                     self._granted[other] = even
         self._granted[checkout] = min(wanted, self._watches - sum(self._granted.values()))
-        queue = min(self._queues, key=lambda one: one.users)
+        queue = min(self._queues, key=lambda candidate: candidate.users)
         queue.users += 1
         return queue, self._granted[checkout]
 
@@ -161,7 +161,6 @@ class OpenedFiles:
         return opened
 
     def close(self) -> None:
-        """Stop watching."""
         if (queue := self._queue) is None:
             return
         with self._shares.lock:

@@ -20,8 +20,8 @@ def place_for(size: int, memory: Path = MEMORY) -> Path:
     one."""
     usual = Path(tempfile.gettempdir())
     try:
-        about = os.statvfs(memory)
+        status = os.statvfs(memory)
     except OSError:
         return usual
-    has_room = about.f_bavail * about.f_frsize >= MEMORY_TIMES * size
+    has_room = status.f_bavail * status.f_frsize >= MEMORY_TIMES * size
     return memory if has_room and os.access(memory, os.W_OK | os.X_OK) else usual

@@ -263,8 +263,10 @@ class Sandbox:
         if self._session is not None:
             self._session.close()
         await self._add_user_files()
-        given = environment_of(self._stage, self.toolchains, environment or {})
-        command = _Command(argv, given, stderr, directory=directory, stdio=stdio, has_input=has_input)
+        base_variables = environment_of(self._stage, self.toolchains, environment or {})
+        command = _Command(
+            argv, base_variables, stderr, directory=directory, stdio=stdio, has_input=has_input
+        )
         if self._program is None:
             return await self._launch(command)
         variables = {name: value for name, value in self.variables.items() if name not in (environment or {})}
@@ -279,10 +281,12 @@ class Sandbox:
         a walled sandbox. `variables` are added to `self.variables`.
         """
         await self._add_user_files()
-        given = environment_of(self._stage, self.toolchains, {})
-        command = _Command(argv, given, asyncio.subprocess.PIPE, read_only, (), directory, is_beside=True)
+        base_variables = environment_of(self._stage, self.toolchains, {})
+        command = _Command(
+            argv, base_variables, asyncio.subprocess.PIPE, read_only, (), directory, is_beside=True
+        )
         if self._program is None:
-            return await self._launch(replace(command, environment={**given, **variables}))
+            return await self._launch(replace(command, environment={**base_variables, **variables}))
         return await self._launch_walled(command, {**self.variables, **variables})
 
     async def _launch_walled(self, command: _Command, variables: Mapping[str, str]) -> Session:
@@ -363,8 +367,10 @@ class Sandbox:
                 raise
         if not report:
             await session.kill()
-            said = session.errors() + b"".join([chunk async for chunk in session.chunks()])
-            raise Unavailable("Sandbox", said.decode(errors="replace")[-500:], "See docs/design/security.md")
+            printed = session.errors() + b"".join([chunk async for chunk in session.chunks()])
+            raise Unavailable(
+                "Sandbox", printed.decode(errors="replace")[-500:], "See docs/design/security.md"
+            )
         session.unset_limits = tuple(json.loads(report)["unset"])
         if session.unset_limits and not self._lenient:
             await session.kill()
@@ -462,16 +468,16 @@ async def _open(program: str | None, limits: Limits, policy: SandboxPolicy) -> S
     """Make a sandbox with this bubblewrap, or without one."""
     groups = await asyncio.to_thread(cgroups.create, limits.memory_bytes, limits.processes + _OVERHEAD)
     try:
-        made: Namespaces | ScratchDirectory
+        storage: Namespaces | ScratchDirectory
         if program is None:
-            made = await asyncio.to_thread(ScratchDirectory)
+            storage = await asyncio.to_thread(ScratchDirectory)
         else:
-            made = await open_namespaces(limits.disk_bytes, limits.files)
+            storage = await open_namespaces(limits.disk_bytes, limits.files)
     except BaseException:
         for group in groups:
             group.remove()
         raise
-    return Sandbox(program, made, groups, limits, policy)
+    return Sandbox(program, storage, groups, limits, policy)
 
 
 def _rlimits(limits: Limits) -> list[tuple[int, int]]:

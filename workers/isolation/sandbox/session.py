@@ -41,7 +41,6 @@ class PipeEnd:
         return cls(reader, transport), writing
 
     def close(self) -> None:
-        """Close it."""
         self._transport.close()
 
 
@@ -72,7 +71,6 @@ class Session:
 
     @property
     def has_ended(self) -> bool:
-        """Whether the program has ended."""
         return self._process.returncode is not None
 
     def begin(self, wall_seconds: float) -> None:
@@ -97,7 +95,6 @@ class Session:
                 await self._process.stdin.drain()
 
     def close_stdin(self) -> None:
-        """Close the program's standard input."""
         if self._process.stdin is not None:
             self._process.stdin.close()
 

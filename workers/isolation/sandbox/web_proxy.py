@@ -82,7 +82,7 @@ class WebProxy:
             origin = WebOrigin.of(f"https://{url}")
             plain = origin._replace(scheme="http")  # Node.js tunnels plain HTTP too
             is_plain = plain.port == DEFAULT_PORTS["http"] or any(
-                one.origin == plain for one in self._web.mirrors
+                mirror.origin == plain for mirror in self._web.mirrors
             )
             if plain in self._vendors or (is_plain and self.reads_requests(plain)):
                 origin = plain

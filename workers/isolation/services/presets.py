@@ -63,9 +63,11 @@ def resolve(name: str, service: ServiceSpec, shared: Assignments = ()) -> Servic
     preset = preset_of(name, service)
     if not preset:
         return service
-    made = _PRESETS[preset](service.variables, shared)
+    defaults = _PRESETS[preset](service.variables, shared)
     return ServiceSpec(
-        start=made.start, ready=service.ready or made.ready, variables=made.variables | service.variables
+        start=defaults.start,
+        ready=service.ready or defaults.ready,
+        variables=defaults.variables | service.variables,
     )
 
 
@@ -76,8 +78,8 @@ def preset_of(name: str, service: ServiceSpec) -> str:
 
 def variables_of(services: Services) -> dict[str, str]:
     """Return the variables of all services. Of two with one name, an explicit one wins, else the later."""
-    layers = [*(resolve(name, one) for name, one in services.items()), *services.values()]
-    return {name: value for one in layers for name, value in one.variables.items()}
+    layers = [*(resolve(name, service) for name, service in services.items()), *services.values()]
+    return {name: value for layer in layers for name, value in layer.variables.items()}
 
 
 def service_problems(services: Services) -> Iterator[BadInput]:
@@ -130,14 +132,17 @@ def _postgres(variables: Mapping[str, str], shared: Assignments) -> ServiceSpec:
     user = variables.get("POSTGRES_USER") or variables.get("PGUSER") or unquote(url.username or "postgres")
     database = variables.get("POSTGRES_DB") or variables.get("PGDATABASE") or unquote(url.path[1:]) or user
     port = _port(variables.get("PGPORT") or url.port or 5432)
-    users = {user, variables.get("PGUSER"), *(unquote(urlsplit(one).username or "") for one in urls)}
-    databases = {database, variables.get("PGDATABASE"), *(unquote(urlsplit(one).path[1:]) for one in urls)}
+    users = {user, variables.get("PGUSER"), *(unquote(urlsplit(url).username or "") for url in urls)}
+    databases = {database, variables.get("PGDATABASE"), *(unquote(urlsplit(url).path[1:]) for url in urls)}
     for is_user, name in _logins((*variables.items(), *shared)):
         if _CREATABLE.fullmatch(name):
             (users if is_user else databases).add(name)
     setup = [
-        *(f"CREATE USER {_identifier(one)} SUPERUSER" for one in sorted(filter(None, users - {"postgres"}))),
-        *(f"CREATE DATABASE {_identifier(one)}" for one in sorted(filter(None, databases - {"postgres"}))),
+        *(
+            f"CREATE USER {_identifier(name)} SUPERUSER"
+            for name in sorted(filter(None, users - {"postgres"}))
+        ),
+        *(f"CREATE DATABASE {_identifier(name)}" for name in sorted(filter(None, databases - {"postgres"}))),
     ]
     values = {"port": port, "setup": shlex.join(setup)}
     return ServiceSpec(
@@ -161,8 +166,8 @@ def _logins(assignments: Assignments) -> Iterator[tuple[bool, str]]:
             with contextlib.suppress(ValueError):  # the project reports a broken URL itself
                 url = urlsplit(value.removeprefix("jdbc:"))
                 yield from ((True, unquote(url.username or "")), (False, unquote(url.path[1:])))
-        elif found := _LOGIN_VARIABLE.fullmatch(variable):
-            yield bool(found["user"]), value
+        elif match := _LOGIN_VARIABLE.fullmatch(variable):
+            yield bool(match["user"]), value
 
 
 def _redis(variables: Mapping[str, str], _shared: Assignments) -> ServiceSpec:

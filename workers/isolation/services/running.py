@@ -119,7 +119,9 @@ class SandboxServices:
     async def _start(self, name: str) -> None:
         toolchains = self._sandbox.toolchains
         files = place_files(toolchains.shared_files, toolchains.project).values()
-        service = resolve(name, self._services[name], [one for file in files for one in file.assignments])
+        service = resolve(
+            name, self._services[name], [assignment for file in files for assignment in file.assignments]
+        )
         self._log.note(f"[starting service {name}]")
         self._sessions[name] = await self._sandbox.start_beside(
             ["/bin/sh", "-c", _SUPERVISOR, "sh", service.start, service.ready],

@@ -93,7 +93,7 @@ def paths_for(folder: Path) -> set[Path]:
 def needed_by(programs: Iterable[Path]) -> set[Path]:
     """Return the installations of these programs, and of each symlink on the way to them."""
     installations: dict[Path, tuple[Path, ...]] = {}
-    found: set[Path] = set()
+    paths: set[Path] = set()
     resolve = cache(os.path.realpath)  # the system's thousands of links lead through a few directories
     for program in programs:
         for name in _follow_links(str(program), resolve):
@@ -101,8 +101,8 @@ def needed_by(programs: Iterable[Path]) -> set[Path]:
                 step = Path(name)
                 if step.parent not in installations:
                     installations[step.parent] = installation_of(step)
-                found.update(installations[step.parent] or [step])
-    return found
+                paths.update(installations[step.parent] or [step])
+    return paths
 
 
 def find_secrets(folder: Path) -> Iterator[Path]:

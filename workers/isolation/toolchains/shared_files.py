@@ -49,7 +49,7 @@ class SharedFile:
     @property
     def assignments(self) -> list[tuple[str, str]]:
         """The names that the file sets, each with its value."""
-        return [(found["name"], _value(found)) for found in _ASSIGNMENT.finditer(self._text)]
+        return [(match["name"], _value(match)) for match in _ASSIGNMENT.finditer(self._text)]
 
     @property
     def _text(self) -> str:
@@ -94,13 +94,13 @@ def place_files(files: Iterable[SharedFile], clone: str) -> Mapping[str, SharedF
 
 
 def _read(name: str, source: str) -> SharedFile:
-    about = os.stat(source)
-    if not stat.S_ISREG(about.st_mode):
+    status = os.stat(source)
+    if not stat.S_ISREG(status.st_mode):
         raise ValueError("it is not a regular file")
-    if about.st_size > MAX_SHARED_BYTES:
+    if status.st_size > MAX_SHARED_BYTES:
         raise ValueError(f"it is over {MAX_SHARED_BYTES // 1024} kB")
     folder, base = os.path.split(source)  # the file itself may be a symlink that leads out of the clone
-    mode = Mode.EXECUTABLE if about.st_mode & stat.S_IXUSR else Mode.FILE
+    mode = Mode.EXECUTABLE if status.st_mode & stat.S_IXUSR else Mode.FILE
     with open(source, "rb") as file:
         return SharedFile(os.path.join(os.path.realpath(folder), base), name, file.read(), mode)
 
@@ -110,10 +110,10 @@ def _value(assignment: re.Match[str]) -> str:
 
 
 def _find_secrets(text: str) -> Iterator[str]:
-    for found in _ASSIGNMENT.finditer(text):
-        value = _value(found)
-        if _SENSITIVE.search(found[0]) and not _SWITCH.fullmatch(value):
-            yield value if spellings(value) else found[0]  # a short value alone also occurs in ordinary text
+    for match in _ASSIGNMENT.finditer(text):
+        value = _value(match)
+        if _SENSITIVE.search(match[0]) and not _SWITCH.fullmatch(value):
+            yield value if spellings(value) else match[0]  # a short value alone also occurs in ordinary text
     yield from (word for word in _WORD.findall(text) if _UNBROKEN.search(word) and is_random(word))
     for url in _URL.findall(text):
         if passwords := url_secrets(url):

@@ -135,16 +135,18 @@ def find_toolchains(
     entries = settings.variables.pop("PATH", environment.get("PATH", "")).split(":")
     search_path = tuple(dict.fromkeys(os.path.normpath(entry) for entry in entries if entry))
     prefixes = [f"{environment[name]}/bin" for name in _PREFIX_VARIABLES if environment.get(name)]
-    folders = [Path(one) for one in (*search_path, *prefixes) if os.path.isabs(one) and os.path.isdir(one)]
+    folders = [
+        Path(entry) for entry in (*search_path, *prefixes) if os.path.isabs(entry) and os.path.isdir(entry)
+    ]
 
-    found = {path for folder in folders for path in paths_for(folder)}
-    found |= {*_managed_toolchains(settings), *matching(settings.home, [".local/lib/python*/site-packages"])}
-    found |= {path for path in settings.paths if os.path.exists(path) and not holds_home(path)}
-    found |= set(map(Path, filter(os.path.exists, paths)))
+    needed = {path for folder in folders for path in paths_for(folder)}
+    needed |= {*_managed_toolchains(settings), *matching(settings.home, [".local/lib/python*/site-packages"])}
+    needed |= {path for path in settings.paths if os.path.exists(path) and not holds_home(path)}
+    needed |= set(map(Path, filter(os.path.exists, paths)))
     problems += [
         f"'{path}' does not exist. Correct CONVOY_SANDBOX_PATHS" for path in paths if not os.path.exists(path)
     ]
-    shown = outermost(found | {path.resolve() for path in found})
+    shown = outermost(needed | {path.resolve() for path in needed})
     problems += [
         f"'{folder}' on the PATH is too large to show program by program. Add it to CONVOY_SANDBOX_PATHS"
         for folder in folders
@@ -155,7 +157,7 @@ def find_toolchains(
     problems += _report_unreadable(shown)
     activated = Path(environment.get("VIRTUAL_ENV", ""))
     is_activated = activated / "bin" in folders and os.path.exists(activated / "pyvenv.cfg")
-    secrets = [path for folder in filter(os.path.isdir, {*folders, *found}) for path in find_secrets(folder)]
+    secrets = [path for folder in filter(os.path.isdir, {*folders, *needed}) for path in find_secrets(folder)]
     if is_activated:
         secrets += matching(activated, python_packages.ACTIVATION_SCRIPTS)
     return Toolchains(

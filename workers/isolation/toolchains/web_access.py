@@ -43,7 +43,9 @@ class WebAccess:
         if method not in ("GET", "HEAD") or _WAY_UP.search(path):
             return ""
         logins = {
-            one.path: one.authorization for one in self.mirrors if one.origin == origin and one.authorization
+            mirror.path: mirror.authorization
+            for mirror in self.mirrors
+            if mirror.origin == origin and mirror.authorization
         }
         return logins.get(max(filter(path.startswith, logins), key=len, default=""), "")
 

@@ -115,8 +115,8 @@ class _Watch:
     def _bytes_in_files(self) -> int:
         if not self._plan.namespaces:
             return 0  # on the host's disk
-        about = os.fstatvfs(self._written)
-        return (about.f_blocks - about.f_bfree) * about.f_frsize
+        status = os.fstatvfs(self._written)
+        return (status.f_blocks - status.f_bfree) * status.f_frsize
 
     @property
     def needed(self) -> bool:

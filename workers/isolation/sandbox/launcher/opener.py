@@ -83,8 +83,8 @@ def main(argv: list[str]) -> None:
         if not os.read(worker, 1):
             return
         _limit_namespaces()
-        made = [_make_files(size, files), *_make_sockets()]
+        descriptors = [_make_files(size, files), *_make_sockets()]
         spaces = [os.open(f"/proc/self/ns/{kind}", os.O_RDONLY) for kind in ("user", "mnt", "net")]
-        send_descriptors(worker, [*spaces, *made])
+        send_descriptors(worker, [*spaces, *descriptors])
     except (OSError, SetUpError) as error:
         sys.exit(f"the sandbox can't be made here: {error}")

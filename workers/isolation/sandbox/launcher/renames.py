@@ -94,15 +94,15 @@ def _moved_paths(number: int, arguments: Sequence[int]) -> list[tuple[int, int]]
 def _copy_up(path: bytes) -> None:
     """Make a file or directory independent of the lower layers. An error leaves every file in its place."""
     os.lchown(path, -1, -1)  # overlayfs copies whatever gets new attributes
-    about = os.lstat(path)
-    if not stat.S_ISDIR(about.st_mode) or about.st_nlink != 1:  # only merged directories have one link
+    status = os.lstat(path)
+    if not stat.S_ISDIR(status.st_mode) or status.st_nlink != 1:  # only merged directories have one link
         return
     names = os.listdir(path)
     for name in names:
         _copy_up(os.path.join(path, name))
     os.mkdir(new := os.path.join(os.path.dirname(path), b".renaming-" + os.urandom(8).hex().encode()))
     try:
-        os.chmod(path, about.st_mode | stat.S_IRWXU)
+        os.chmod(path, status.st_mode | stat.S_IRWXU)
         _move_all(names, path, new)
         os.rename(new, path)
     except OSError:
@@ -110,8 +110,8 @@ def _copy_up(path: bytes) -> None:
         os.rmdir(new)
         raise
     finally:
-        os.chmod(path, about.st_mode)
-        os.utime(path, ns=(about.st_atime_ns, about.st_mtime_ns))
+        os.chmod(path, status.st_mode)
+        os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
 def _move_all(names: Sequence[bytes], source: bytes, target: bytes) -> None:

@@ -22,9 +22,9 @@ def descendants(pid: int) -> Iterator[int]:
             threads = []
         parent = waiting.pop()
         for thread in threads:
-            found = [int(child) for child in _read(f"/proc/{parent}/task/{thread}/children").split()]
-            yield from found
-            waiting += found
+            children = [int(child) for child in _read(f"/proc/{parent}/task/{thread}/children").split()]
+            yield from children
+            waiting += children
 
 
 def _read(path: str) -> str:

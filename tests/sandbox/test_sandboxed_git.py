@@ -29,7 +29,7 @@ async def running_agent(world, script, overlay_files=0, unsandboxed=False):
     """Yield the checkout, the git and the session of an agent that has run a script and waits for input."""
     policy = SandboxPolicy(overlay_files=overlay_files, unsandboxed=unsandboxed)
     async with await open_sandbox(Limits(), policy) as sandbox:
-        assert sandbox.is_walled != unsandboxed
+        assert sandbox.is_isolated != unsandboxed
         tree = await world.checkouts.snapshots.read("w", 0)
         git, overlay = SandboxedGit(sandbox), await mount_snapshot(sandbox, tree, None)
         checkout = await world.checkouts.open("w", sandbox.checkout, 0, overlay, git)

@@ -247,8 +247,8 @@ def _check_argv(provider: str, options: Options, field: str) -> None:
     raise BadInput(f"{field}.options.argv", f"{argv!r} is not a list of strings", f"Write argv = {example}")
 
 
-def _options(given: Options) -> dict[str, str]:
-    return {key: _option(value) for key, value in given.items()}
+def _options(options: Options) -> dict[str, str]:
+    return {key: _option(value) for key, value in options.items()}
 
 
 def _option(value: str | bool | int | float | list[str]) -> str:

@@ -156,12 +156,12 @@ class TesterAgent:
         """Do nothing: the agent holds no resources."""
 
 
-def blocking(found: tuple[Regression, ...]) -> tuple[Regression, ...]:
-    return tuple(problem for problem in found if problem.blocking)
+def blocking(regressions: tuple[Regression, ...]) -> tuple[Regression, ...]:
+    return tuple(problem for problem in regressions if problem.blocking)
 
 
-def _remarks(found: tuple[Regression, ...]) -> tuple[Regression, ...]:
-    return tuple(problem for problem in found if not problem.blocking)
+def _remarks(regressions: tuple[Regression, ...]) -> tuple[Regression, ...]:
+    return tuple(problem for problem in regressions if not problem.blocking)
 
 
 def _tree(path: str, content: bytes | None) -> ast.Module | str:

@@ -172,8 +172,8 @@ def characterise(path: str, test_path: str, tree: ast.Module) -> bytes | None:
     return text.encode(errors="surrogatepass")
 
 
-def _exported(found: Surface) -> str:
-    return "None" if found.exported is None else pformat(list(found.exported), width=100)
+def _exported(module_surface: Surface) -> str:
+    return "None" if module_surface.exported is None else pformat(list(module_surface.exported), width=100)
 
 
 def _certain(definitions: Mapping[str, PublicName]) -> dict[str, PublicName]:

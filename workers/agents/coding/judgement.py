@@ -27,20 +27,20 @@ _MAX_NAMED_CHARS = 1_200
 
 
 def judge_edits(
-    task: Task, work: EditWork, ended: Ended, checkout: Checkout, made: Collected
+    task: Task, work: EditWork, ended: Ended, checkout: Checkout, collected: Collected
 ) -> Objection | None:
     """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
-    if undecided := [edit.path for edit in made.edits if edit.before is None and original_of(edit.path)]:
+    if undecided := [edit.path for edit in collected.edits if edit.before is None and original_of(edit.path)]:
         return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
     agent_text = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
     is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in agent_text.splitlines())
     marked = [
         edit.path
-        for edit in made.edits
+        for edit in collected.edits
         if edit.content is not None
         and leaves_conflict(edit.path, checkout.content_of(edit.path), edit.content, is_intended=is_intended)
     ]
-    return objection_to(task, work, ended, made, marked)
+    return objection_to(task, work, ended, collected, marked)
 
 
 def leaves_conflict(path: str, before: bytes | None, after: bytes, *, is_intended: bool) -> bool:
@@ -57,30 +57,30 @@ def leaves_conflict(path: str, before: bytes | None, after: bytes, *, is_intende
 
 
 def objection_to(
-    task: Task, work: EditWork, ended: Ended, made: Collected, marked: Sequence[str]
+    task: Task, work: EditWork, ended: Ended, collected: Collected, marked: Sequence[str]
 ) -> Objection | None:
     """Return why an agent's edits can't be proposed; None if they can. `marked` files hold conflicts."""
-    progress, paths = ended.progress, [edit.path for edit in made.edits]
+    progress, paths = ended.progress, [edit.path for edit in collected.edits]
     if progress.denied and not (paths or progress.answer):
         named = messages.listed(progress.denied)
         return Objection(f"it was not allowed to use {named}", messages.denied_message(progress.denied))
-    if protected := protected_edits(task, made):
+    if protected := protected_edits(task, collected):
         return protected
     if outside := outside_of(task, work, paths):
         return Objection(
             f"it edits {messages.listed(outside)}", messages.outside_message(outside, task, work)
         )
-    if excess := _excess(made):
+    if excess := _excess(collected):
         reason = f"its edits are too large: {excess}"
         return Objection(reason, messages.too_large_message(excess), is_final=True)
     if marked:
         named = messages.listed(marked)
         return Objection(f"it left a conflict marker in {named}", messages.markers_message(named))
     has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
-    if made.left_out:
-        named = messages.listed(messages.with_reasons(made.left_out))
-        brief = _brief(named, len(made.left_out))
-        has_secret = any(OUT_OF_GIT in why for why in made.left_out.values())
+    if collected.left_out:
+        named = messages.listed(messages.with_reasons(collected.left_out))
+        brief = _brief(named, len(collected.left_out))
+        has_secret = any(OUT_OF_GIT in why for why in collected.left_out.values())
         message = messages.secret_message(named) if has_secret else messages.left_out_message(named)
         return Objection(f"these edits can't land: {brief}", message, is_final=True)
     if not has_work:
@@ -94,8 +94,10 @@ def objection_to(
     return None
 
 
-def protected_edits(task: Task, made: Collected) -> Objection | None:
-    if not (paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in made.edits))):
+def protected_edits(task: Task, collected: Collected) -> Objection | None:
+    if not (
+        paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in collected.edits))
+    ):
         return None
     named = messages.listed(paths)
     reason = f"it changes protected files: {_brief(named, len(paths))}"
@@ -121,11 +123,13 @@ def _brief(named: str, count: int) -> str:
     return shorten(named, _MAX_NAMED_CHARS, placeholder=f" … ({count} paths in all)")
 
 
-def _excess(made: Collected) -> str:
+def _excess(collected: Collected) -> str:
     """Describe how the edits are over a limit; empty if they are not."""
-    if unread := [path for path, why in made.left_out.items() if why == TOO_LARGE]:
-        return too_many_bytes({edit.path: len(edit.content) for edit in made.edits if edit.content}, unread)
-    return too_many_files([edit.path for edit in made.edits])
+    if unread := [path for path, why in collected.left_out.items() if why == TOO_LARGE]:
+        return too_many_bytes(
+            {edit.path: len(edit.content) for edit in collected.edits if edit.content}, unread
+        )
+    return too_many_files([edit.path for edit in collected.edits])
 
 
 def failed_check(command: str, output: str, cause: str) -> Objection:

@@ -35,7 +35,7 @@ def install_managed_settings(preset: Preset, sandbox: Sandbox) -> list[str]:
     Raises:
         BadInput: a file of settings can't be read.
     """
-    if not (preset.has_managed_settings and sandbox.is_walled):
+    if not (preset.has_managed_settings and sandbox.is_isolated):
         return []
     root = claude_settings.MANAGED
     settings_files = {*claude_settings.managed_settings_files(), *root.glob("managed-mcp.json")}

@@ -161,12 +161,12 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     )
 
 
-def _printed(before: Progress, found: dict[str, Any]) -> Iterator[tuple[EntryKind, str]]:
+def _printed(before: Progress, fields: dict[str, Any]) -> Iterator[tuple[EntryKind, str]]:
     if before.is_piece:
         yield EntryKind.AGENT, before.summary
-    yield EntryKind.AGENT, _text(found.get("text", found.get("summary")))
-    yield EntryKind.TOOL, _text(found.get("step"))
-    yield EntryKind.OUTPUT, _text(found.get("output")) or _text(found.get("failure"))
+    yield EntryKind.AGENT, _text(fields.get("text", fields.get("summary")))
+    yield EntryKind.TOOL, _text(fields.get("step"))
+    yield EntryKind.OUTPUT, _text(fields.get("output")) or _text(fields.get("failure"))
 
 
 def _limited(message: str) -> str:

@@ -94,16 +94,16 @@ def as_answer(former: EarlierWork, mark: str = "") -> str | None:
     return f"SUMMARY: {' '.join(former.summary.split()) or 'the edit'}\n{''.join(bodies)}"
 
 
-def _bodies(base: SeenFile, made: SeenFile, mark: str) -> Iterator[str]:
+def _bodies(base: SeenFile, edited: SeenFile, mark: str) -> Iterator[str]:
     """Yield the ways to write an edit as blocks, the shortest first."""
-    if base.content == made.content:
+    if base.content == edited.content:
         yield "NO CHANGES\n"
         return
-    if made.content is None:
+    if edited.content is None:
         yield f"{base.path}\n<<<<<<< DELETE\n>>>>>>> DELETE\n"
         return
     old = EMPTY if base.content is None else decode(base.content)
-    new = decode(made.content)
+    new = decode(edited.content)
     mark = mark or id_for(old.shown, new.shown)
     behind = f" {mark}" if mark else ""
     if old.lines:

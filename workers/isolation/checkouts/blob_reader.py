@@ -50,10 +50,10 @@ class BlobReader:
         before = b"" if known is None else self._tree.contents.read(known.blob)
         return None if content is None else self._conversions.clean(how, content, before)
 
-    def obstacle(self, path: str, after: Entry, content: bytes) -> str:
+    def why_refused(self, path: str, after: Entry, content: bytes) -> str:
         """Return why an edited file can't land, whatever its size; empty if it can."""
-        if obstacle := self._tree.obstacle(path):
-            return obstacle
+        if reason := self._tree.why_refused(path):
+            return reason
         if after.mode is Mode.SYMLINK and not stays_inside(path, content):
             return "the link leads out of the repository"
         # A committed blob has been through its filter, so it may move.
@@ -70,7 +70,7 @@ class BlobReader:
         changed = [
             path
             for path in touched | listing.gone
-            if path.rpartition("/")[2] == FILE_NAME and not tree.obstacle(path)
+            if path.rpartition("/")[2] == FILE_NAME and not tree.why_refused(path)
         ]
         if not changed:
             return tree.conversions

@@ -33,7 +33,7 @@ from codeconvoy.workers.isolation.checkouts.prepared import (
 from codeconvoy.workers.isolation.checkouts.prepared_cache import PreparedCache
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.directory import Directory, give
+from codeconvoy.workers.isolation.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 
@@ -217,7 +217,7 @@ def _copy(root: Path, part: str, paths: Collection[str], is_shared: bool, direct
     owner = (root / CHECKOUT).stat()
     target = directory / LAYER / part / part if is_shared else directory / COPIES / part
     target.mkdir(parents=True)
-    give(target, owner)
+    set_owner(target, owner)
     with Directory(target) as copy:
         for folder in filter(None, {os.path.dirname(path) for path in paths}):
             copy.make_folder(folder)

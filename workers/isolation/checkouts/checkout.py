@@ -80,9 +80,9 @@ class Checkout:
         """
         return await collect(self._work, limit)
 
-    def find_ignored(self, made: Collected) -> list[IgnoredFile]:
+    def find_ignored(self, collected: Collected) -> list[IgnoredFile]:
         """Return the program's files that git ignores, without caches and build output. Reads files."""
-        return find_ignored(self._work, made)
+        return find_ignored(self._work, collected)
 
     async def move_to(self, number: int, *, with_markers: bool = False) -> Moved:
         """Bring the checkout to a newer snapshot, with the program's edits on top.

@@ -72,7 +72,7 @@ def _collect_files(work: CheckoutFiles, limit: int) -> Collected:
         reads={
             path: number
             for path, number in reads.items()
-            if path not in edited and not work.tree.obstacle(path)
+            if path not in edited and not work.tree.why_refused(path)
         },
         searched=frozenset(work.known.reads.searched - reads.keys() - edited),
         left_out={**edits.left_out, **_moved_submodules(work)},
@@ -133,26 +133,26 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
                 if time.time_ns() - stat_result.st_ctime_ns > TICK_SECONDS * 10**9:
                     work.known.note_untouched({path: stat_result})
             elif (
-                obstacle := listing.obstacle(path)
-                or reader.obstacle(path, after, content)
-                or work.secrets.obstacle(path, content)
+                reason := listing.why_refused(path)
+                or reader.why_refused(path, after, content)
+                or work.secrets.why_refused(path, content)
             ):
-                left_out[path] = obstacle
+                left_out[path] = reason
             elif length > room:
                 left_out[path] = TOO_LARGE
             else:
                 room -= length
                 edits.append(FileChange(path, known, after, content))
     deleted = listing.gone - left_out.keys()
-    left_out |= {path: obstacle for path in deleted if (obstacle := work.tree.obstacle(path))}
+    left_out |= {path: reason for path in deleted if (reason := work.tree.why_refused(path))}
     edits += [
         FileChange(path, work.tree.files[path], None, None) for path in sorted(deleted - left_out.keys())
     ]
     return Differences(tuple(edits), left_out)
 
 
-def mode_of(about: os.stat_result) -> Mode:
+def mode_of(status: os.stat_result) -> Mode:
     """Return the mode that git gives a file."""
-    if stat.S_ISLNK(about.st_mode):
+    if stat.S_ISLNK(status.st_mode):
         return Mode.SYMLINK
-    return Mode.EXECUTABLE if about.st_mode & stat.S_IXUSR else Mode.FILE
+    return Mode.EXECUTABLE if status.st_mode & stat.S_IXUSR else Mode.FILE

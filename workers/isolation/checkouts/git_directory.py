@@ -129,7 +129,7 @@ def move_repository(
         main: the file of the branch that it began on.
         snapshots: the commits of the old snapshot and of the new one.
         branch: the file of the branch that is checked out.
-        commit: what it shall hold: the new snapshot, or the program's own work on top.
+        commit: the branch's new tip: the new snapshot, or the program's own work on top.
         index: the content of the index file.
     """
     with contextlib.suppress(OSError):  # git runs just now, or the program has removed something

@@ -62,8 +62,8 @@ class GitIndex:
         return _index_file(count, [*parts, old[offsets[done] : offsets[-1]]]) if parts else self.content
 
 
-def _encode(name: bytes, entry: Entry, about: os.stat_result | None) -> bytes:
-    seconds, size = (about.st_mtime_ns // 10**9, about.st_size) if about is not None else (0, 0)
+def _encode(name: bytes, entry: Entry, status: os.stat_result | None) -> bytes:
+    seconds, size = (status.st_mtime_ns // 10**9, status.st_size) if status is not None else (0, 0)
     numbers = seconds & 0xFFFFFFFF, GIT_MODES[entry.mode], size & 0xFFFFFFFF
     row = _ENTRY.pack(*numbers, bytes.fromhex(entry.blob), min(len(name), 0xFFF)) + name
     return row + bytes(8 - len(row) % 8)

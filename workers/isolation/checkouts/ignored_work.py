@@ -49,24 +49,24 @@ class IgnoredFile(NamedTuple):
 
     path: str
     is_work: bool
-    """It looks like a part of the change: it is a source file, or an edit refers to it."""
+    """Whether the file seems to belong to the change: it is a source file, or an edit refers to it."""
 
 
-def find_ignored(work: CheckoutFiles, made: Collected) -> list[IgnoredFile]:
+def find_ignored(work: CheckoutFiles, collected: Collected) -> list[IgnoredFile]:
     """Return the ignored files of the program, sorted by path. The user's shared files are not among them."""
     with Directory(work.path) as directory, contextlib.closing(IgnoreRules(work.tree.files)) as generated:
-        search = _Search(work, made, directory, generated)
-        return sorted(file for path in made.ignored for file in search.find_at(path))
+        search = _Search(work, collected, directory, generated)
+        return sorted(file for path in collected.ignored for file in search.find_at(path))
 
 
 class _Search:
     """The state of a search through the ignored paths of a checkout."""
 
     def __init__(
-        self, work: CheckoutFiles, made: Collected, directory: Directory, generated: IgnoreRules
+        self, work: CheckoutFiles, collected: Collected, directory: Directory, generated: IgnoreRules
     ) -> None:
         self._work, self._directory, self._generated = work, directory, generated
-        self._edits = {edit.path: edit for edit in made.edits if not edit.path.endswith(".gitignore")}
+        self._edits = {edit.path: edit for edit in collected.edits if not edit.path.endswith(".gitignore")}
 
     def find_at(self, root: str) -> Iterator[IgnoredFile]:
         """Yield the program's files at or below an ignored path."""
@@ -74,7 +74,7 @@ class _Search:
         if any(map(self._is_output_folder, parents_of(root))):
             return
         for path, status in self._list(root).items():
-            is_known = path in work.tree.files or path in work.secrets.paths or work.tree.obstacle(path)
+            is_known = path in work.tree.files or path in work.secrets.paths or work.tree.why_refused(path)
             if is_known or work.known.is_prepared(path, status) or self._generated.is_ignored(path):
                 continue
             name = path.rpartition("/")[2]

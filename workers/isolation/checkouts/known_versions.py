@@ -33,9 +33,9 @@ class KnownVersions:
         """Note that these files hold the snapshot's content."""
         self._untouched |= {path: _Stamp(status.st_ino, status.st_ctime_ns) for path, status in files.items()}
 
-    def is_untouched(self, path: str, about: os.stat_result) -> bool:
+    def is_untouched(self, path: str, status: os.stat_result) -> bool:
         """Whether a file is known to hold the snapshot's content."""
-        return self._untouched.get(path) == (about.st_ino, about.st_ctime_ns)
+        return self._untouched.get(path) == (status.st_ino, status.st_ctime_ns)
 
     def forget(self, paths: Iterable[str]) -> None:
         """Count these files as touched, so that their contents are compared again."""
@@ -47,17 +47,17 @@ class KnownVersions:
         for path in files.keys() - others:
             self._generated[path] = _Stamp(files[path].st_ino, files[path].st_mtime_ns)
 
-    def is_generated(self, path: str, about: os.stat_result) -> bool:
+    def is_generated(self, path: str, status: os.stat_result) -> bool:
         """Whether a file was generated, and has not changed since."""
-        return self._generated.get(path) == (about.st_ino, about.st_mtime_ns)
+        return self._generated.get(path) == (status.st_ino, status.st_mtime_ns)
 
     def note_prepared(self, ignored: Iterable[str]) -> None:
         """Note that these ignored files and folders were generated, as they are now."""
         self._prepared, self._prepared_ns = frozenset(ignored), time.time_ns()
 
-    def is_prepared(self, path: str, about: os.stat_result) -> bool:
+    def is_prepared(self, path: str, status: os.stat_result) -> bool:
         """Whether an ignored file was generated. In a generated folder, only unchanged files count."""
-        is_old = about.st_ctime_ns <= self._prepared_ns
+        is_old = status.st_ctime_ns <= self._prepared_ns
         return path in self._prepared or (is_old and not self._prepared.isdisjoint(parents_of(path)))
 
     def read_in(self, tree: SnapshotTree) -> Mapping[str, int]:

@@ -13,7 +13,7 @@ from codeconvoy.workers.isolation.checkouts.file_times import write_files
 from codeconvoy.workers.isolation.checkouts.git_index import GitIndex
 from codeconvoy.workers.isolation.checkouts.names import parents_of
 from codeconvoy.workers.isolation.sandbox.content_file import ContentFile
-from codeconvoy.workers.isolation.sandbox.directory import Directory, give
+from codeconvoy.workers.isolation.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
 
@@ -50,7 +50,7 @@ class Layer:
         """The directory to mount. It is laid out like the files of a sandbox."""
         self.path, self.files = self.root / CHECKOUT, files
         self.path.mkdir()
-        give(self.path, owner)
+        set_owner(self.path, owner)
         with Directory(self.path) as directory:
             self.index = GitIndex(committed, write_files(directory, files, contents, committed.changes))
         self.by_folder: dict[str, list[str]] = {}

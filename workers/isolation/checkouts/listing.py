@@ -46,7 +46,7 @@ class Listing:
         """Return the path that a file of a linked work tree is a copy of; any other path as it is."""
         return next((path.removeprefix(tree) for tree in self.work_trees if path.startswith(tree)), path)
 
-    def obstacle(self, path: str) -> str:
+    def why_refused(self, path: str) -> str:
         """Return why a file can't be proposed from where it is; empty if it can."""
         return (
             "" if self.original(path) == path else "it is in a linked work tree, not in the checkout itself"
@@ -141,12 +141,12 @@ class _Walk:
                 [f"{folder}/{path}" for path in read_index(self._directory, f"{folder}/{_GIT}/index") or ()]
             )
 
-    def _classify(self, path: str, about: os.stat_result) -> bool:
+    def _classify(self, path: str, status: os.stat_result) -> bool:
         """Note a file. Returns True for a directory that is to be visited."""
         self._seen += 1
         if self._seen > MAX_FILES:
             raise AgentError(f"there are more than {MAX_FILES} files in its checkout")
-        is_folder = stat.S_ISDIR(about.st_mode)
+        is_folder = stat.S_ISDIR(status.st_mode)
         if not (self._tracked.has_folder(path) if is_folder else path in self._tracked):
             if len(os.fsencode(path)) > MAX_PATH_BYTES:
                 self.found.left_out[path[:MAX_PATH_BYTES]] = f"its path is over {MAX_PATH_BYTES} bytes"
@@ -156,8 +156,8 @@ class _Walk:
                 return False
         if is_folder:
             return True
-        if stat.S_ISREG(about.st_mode) or stat.S_ISLNK(about.st_mode):
-            self.found.files[path] = about
+        if stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
+            self.found.files[path] = status
         elif path in self._tracked:  # a new socket or pipe holds no work, and git skips it, too
             self.found.left_out[path] = "it is no regular file"
         return False

@@ -21,7 +21,7 @@ from codeconvoy.workers.isolation.checkouts.sandboxed_git import UnreadableCheck
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, Move, plan_move, with_edits
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles, updating
-from codeconvoy.workers.isolation.sandbox.directory import Directory, give
+from codeconvoy.workers.isolation.sandbox.directory import Directory, set_owner
 
 _ATTEMPTS = 3
 """Attempts to move while the program changes the same files."""
@@ -88,7 +88,7 @@ class Mover:
         while low <= high:
             tree = newest if target == number else await self._newer.read(target)
             move = await asyncio.to_thread(plan_move, work.tree, tree, edits, labels)
-            # What can't be proposed is still the program's work.
+            # Edits that can't be proposed are still the program's work.
             for path in differences.left_out.keys() & move.files.keys():
                 move.conflicts[path] = differences.left_out[path]
             # The rules of a submodule that comes or goes cover none of the program's files.
@@ -111,13 +111,13 @@ class Mover:
         all_conflicts = best.conflicts or conflicts
         return Moved(best.tree.number, tuple(sorted(updated)), tuple(sorted(merged)), all_conflicts)
 
-    def _apply(self, move: Move, listing: Listing, made: Differences, *, clear: bool) -> bool:
+    def _apply(self, move: Move, listing: Listing, differences: Differences, *, clear: bool) -> bool:
         """Write a newer snapshot. False if the program has just changed one of the files, or something else
         is in the way that `clear` would remove."""
         work = self._work
         staging = work.path.with_name(f"{work.path.name}.new")
         staging.mkdir(mode=0o700)
-        give(staging, work.path.stat())
+        set_owner(staging, work.path.stat())
         now = time.time_ns()
         try:
             present = {path: entry for path, entry in move.files.items() if entry is not None}
@@ -127,7 +127,7 @@ class Mover:
                     directory, new, files, listing.files, move.tree.contents, now, clear=clear
                 )
                 if written is not None:
-                    self._adopt(move, written, listing, directory, made)
+                    self._adopt(move, written, listing, directory, differences)
         finally:
             shutil.rmtree(staging)
         return written is not None
@@ -138,7 +138,7 @@ class Mover:
         written: Mapping[str, os.stat_result],
         listing: Listing,
         directory: Directory,
-        made: Differences,
+        differences: Differences,
     ) -> None:
         """Make the newer snapshot the base of the checkout, and of its `.git`."""
         work = self._work
@@ -163,7 +163,7 @@ class Mover:
         branch, tip = current_branch(directory)
         committed, commit = tree, snapshot
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back
-            committed = with_edits(tree, self._committed(move, made))
+            committed = with_edits(tree, self._committed(move, differences))
             commit = committed.commit(snapshot, subject=MOVED_COMMITS)
         indexed = committed.committed.changed(dict.fromkeys(work.index.removed))
         rewritten = {
@@ -178,9 +178,9 @@ class Mover:
             work.index.rewritten(indexed, index)
             work.commits.note_move(tip, commit)
 
-    def _committed(self, move: Move, made: Differences) -> Iterator[FileChange]:
+    def _committed(self, move: Move, differences: Differences) -> Iterator[FileChange]:
         """Yield the edits that a program has added to its own commits, as they are after a move."""
-        for edit in made.changes:
+        for edit in differences.changes:
             if self._work.index.holds(edit.path, edit.after):
                 after, content = move.files.get(edit.path, edit.after), edit.content
                 if after is not None and after != edit.after:

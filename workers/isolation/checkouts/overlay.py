@@ -81,7 +81,7 @@ async def mount_snapshot(
         None if the checkout has to be a full copy: it is small, or this machine has no overlays.
     """
     layers = tree.repositories.layers
-    if not (sandbox.is_walled and layers.can_mount and 0 < sandbox.policy.overlay_files <= len(tree.files)):
+    if not (sandbox.is_isolated and layers.can_mount and 0 < sandbox.policy.overlay_files <= len(tree.files)):
         return None
     try:
         layer = await layers.near(tree.on_disk, tree.committed, tree.contents, sandbox.checkout.stat())

@@ -123,7 +123,7 @@ class OwnCommits:
         """
         with Directory(self._path) as directory:
             # git creates this folder with the first commit, branch or stash.
-            has_used_git = directory.obstacle(".git/logs") == ".git/logs"
+            has_used_git = directory.blocking_path(".git/logs") == ".git/logs"
         if not has_used_git:
             self._graph = CommitGraph()
             return self._graph

@@ -11,7 +11,7 @@ from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS
 
 
 class Writes(NamedTuple):
-    """What a command has done to its checkout."""
+    """The changes that a command has made to its checkout."""
 
     changed: tuple[str, ...]
     """The tracked files that it has changed or deleted."""

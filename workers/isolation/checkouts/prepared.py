@@ -15,7 +15,7 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.isolation.checkouts.download_caches import keep_only_downloads
 from codeconvoy.workers.isolation.checkouts.file_table import FileTable
-from codeconvoy.workers.isolation.sandbox.directory import Directory, give
+from codeconvoy.workers.isolation.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.places import in_pages
@@ -182,14 +182,14 @@ def store_files(
         begun_ns: when the command has begun.
     """
 
-    def link(source: str, target: str, about: os.stat_result) -> bool:
-        if older is None or not stat.S_ISREG(about.st_mode) or about.st_ctime_ns >= begun_ns:
+    def link(source: str, target: str, status: os.stat_result) -> bool:
+        if older is None or not stat.S_ISREG(status.st_mode) or status.st_ctime_ns >= begun_ns:
             return False
         for stored in older.find(source.removeprefix(f"{root}/")):
             # A symlink on the way could lead to any file of the host.
             if os.path.realpath(stored) == str(stored) and stored.is_file():
                 known = stored.stat()
-                if (known.st_size, known.st_mtime_ns) == (about.st_size, about.st_mtime_ns):
+                if (known.st_size, known.st_mtime_ns) == (status.st_size, status.st_mtime_ns):
                     os.link(stored, target)
                     return True
         return False
@@ -204,7 +204,7 @@ def store_files(
         target = directory / LAYER / part / path if is_shared else directory / COPIES / path
         target.parent.mkdir(parents=True, exist_ok=True)
         for folder in target.parents[: path.count("/")]:  # `cp` keeps their owner
-            give(folder, owner)
+            set_owner(folder, owner)
         copy_new(root / path, target, owner, link)
 
 
@@ -219,10 +219,10 @@ def measure(path: Path) -> int:
     return size
 
 
-def _copy_with_cp(owner: os.stat_result, source: str, target: str, about: os.stat_result) -> bool:
+def _copy_with_cp(owner: os.stat_result, source: str, target: str, status: os.stat_result) -> bool:
     """Copy a stored tree of folders, and return True. `cp` needs a third of Python's time, and no GIL."""
-    is_tree = stat.S_ISDIR(about.st_mode) and about.st_nlink != 2  # not worth a process: `__pycache__`
-    if not is_tree or about.st_uid != owner.st_uid or not (cp := shutil.which("cp", path=os.defpath)):
+    is_tree = stat.S_ISDIR(status.st_mode) and status.st_nlink != 2  # not worth a process: `__pycache__`
+    if not is_tree or status.st_uid != owner.st_uid or not (cp := shutil.which("cp", path=os.defpath)):
         return False
     # It starts among the project's files, outside of the sandbox. A relative entry of PATH or
     # LD_LIBRARY_PATH, such as `node_modules/.bin`, would run their code.
@@ -252,14 +252,14 @@ def copy_new(
         if stat.S_ISDIR(about.st_mode):
             if not exists:
                 os.mkdir(new, about.st_mode & 0o777 | stat.S_IRWXU)
-                give(new, owner)
+                set_owner(new, owner)
             if stat.S_ISDIR(os.lstat(new).st_mode):
                 waiting += ((f"{old}/{name}", f"{new}/{name}") for name in os.listdir(old))
         elif not exists and stat.S_ISLNK(about.st_mode):
             os.symlink(os.readlink(old), new)
-            give(new, owner)
+            set_owner(new, owner)
         elif not exists and stat.S_ISREG(about.st_mode):
             shutil.copyfile(old, new)
             os.chmod(new, about.st_mode & 0o777)
             os.utime(new, ns=(about.st_atime_ns, about.st_mtime_ns))
-            give(new, owner)
+            set_owner(new, owner)

@@ -48,11 +48,11 @@ def replace_files(
     that is not the expected one, all exchanges are undone.
 
     Args:
-        directory: what the program works in.
+        directory: the program's working directory.
         staging: an empty directory of the same file system, which no program reaches. Old files stay there.
-        new: what each path shall hold; None: no file.
+        new: the new entry of each path; None deletes the file.
         there: the expected current files; a path without an entry must not exist.
-        contents: of the new files.
+        contents: the contents of the new files.
         now_ns: the time, in nanoseconds.
         clear: remove whatever else is in the way of a new file.
 
@@ -72,8 +72,8 @@ def replace_files(
             how = _How.TAKE if new[path] is None else _How.EXCHANGE if path in there else _How.CREATE
             if how is _How.TAKE and path not in there:
                 continue
-            if clear and how is _How.CREATE and (obstacle := directory.obstacle(path)) is not None:
-                taken = _Step(obstacle, f"{staged[path]}.old", _How.TAKE)
+            if clear and how is _How.CREATE and (blocker := directory.blocking_path(path)) is not None:
+                taken = _Step(blocker, f"{staged[path]}.old", _How.TAKE)
                 if _clear(directory, staging, taken):
                     done.append(taken)
             step = _Step(path, staged[path], how)
@@ -93,7 +93,7 @@ def replace_files(
 
 
 def _clear(directory: Directory, staging: Directory, step: _Step) -> bool:
-    """Take an obstacle away. Returns whether that can be undone."""
+    """Remove a path that is in the way. Return whether that can be undone."""
     try:
         return _move(directory, staging, step)
     except OSError as error:
@@ -143,7 +143,7 @@ def _undo(
     """Take steps back, the last one first. `written` describes the new files, by their staged names."""
     for path, staged, how in reversed(done):
         parent, _, name = path.rpartition("/")
-        # What the program has made there in the meantime stays.
+        # Keep any file that the program has created there in the meantime.
         with (
             contextlib.suppress(OSError),
             staging.folder("") as other,

@@ -229,7 +229,7 @@ def _measure(repo: pygit2.Repository, files: Files, room: int) -> tuple[dict[str
 
 
 def _branch_of(source: Source, ref: str) -> str:
-    """Return the short name of the branch that a ref names; empty if it is no branch."""
+    """Return the short name of the branch that a ref names; empty if it is not a branch."""
     if isinstance(source.location, Local):
         ref = ref_name(source, ref)
     name = HEADS + ref.removeprefix(HEADS)

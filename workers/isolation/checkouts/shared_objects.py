@@ -66,7 +66,7 @@ class SharedObjects:
                 if name.startswith(b"refs/tags/")
                 else None
             )
-            if ref is None or isinstance(ref.target, str):  # a symbolic ref is no tag
+            if ref is None or isinstance(ref.target, str):  # a symbolic ref is not a tag
                 continue
             first = target = ref.target
             annotations: list[pygit2.Tag] = []

@@ -13,7 +13,7 @@ _MAX_SEARCHED_BYTES = 1024**2
 
 
 class SharedSecrets:
-    """The secrets of one checkout. A value that its snapshot holds already is no secret."""
+    """The secrets of one checkout. A value that is already in its snapshot does not count."""
 
     def __init__(self, tree: SnapshotTree, files: Iterable[SharedFile] = ()) -> None:
         placed = {
@@ -37,7 +37,7 @@ class SharedSecrets:
         copied = content.strip() if self._copies else b""
         return self._copies[copied] if copied in self._copies and not self._is_committed(copied) else ""
 
-    def obstacle(self, path: str, content: bytes) -> str:
+    def why_refused(self, path: str, content: bytes) -> str:
         """Return why a file can't be proposed; empty if it can."""
         name = os.fsencode(path)
         if source := self._source_of(content) or self._source_of(name):
@@ -48,8 +48,8 @@ class SharedSecrets:
         return "" if all(map(self._is_committed, tokens)) else HOLDS_TOKEN
 
     def holds_secret(self, content: bytes) -> bool:
-        """Return whether something that is no file of the repository, such as a conversation, holds one."""
-        return bool(self.obstacle("", content))
+        """Return whether content from outside the repository, such as a conversation, holds a secret."""
+        return bool(self.why_refused("", content))
 
     def safe_name(self, path: str) -> str:
         """Return the name under which a file may be reported."""

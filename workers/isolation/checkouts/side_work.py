@@ -122,7 +122,7 @@ def _find_unapplied(
             if (room := room - max(len(both), _MIN_CHANGE_BYTES)) < 0:
                 raise UnreadableCheckout("it is too large to be read")
             if path not in secrets.paths and not _is_applied(checkout, edited.get(path), base, change):
-                patch = b"" if secrets.obstacle(path, both) else _patch(store, base, change)
+                patch = b"" if secrets.why_refused(path, both) else _patch(store, base, change)
                 missing[path, change.after] = _left_out(checkout, path, f"in {place}", patch)
     return missing
 

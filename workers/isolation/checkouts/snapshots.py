@@ -133,7 +133,7 @@ class SnapshotTree:
         store, heads = self.history.store, self.history.heads
         return store.commit(self.committed, self.contents, parents or heads, f"{subject} {self.number}")
 
-    def obstacle(self, path: str) -> str:
+    def why_refused(self, path: str) -> str:
         """Return why no proposal can name this path; empty if one can."""
         for other, entry in self.left_out.items():
             if path == other or collide(path, other):

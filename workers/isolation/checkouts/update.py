@@ -62,13 +62,13 @@ def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
 def plan_move(
     old: SnapshotTree, new: SnapshotTree, edits: Mapping[str, FileChange], labels: Mapping[str, str]
 ) -> Move:
-    """Merge what a program has made with what others have.
+    """Merge a program's edits with the changes of others.
 
     Args:
         old: the snapshot that the checkout holds.
         new: a newer one.
-        edits: the program's, by path.
-        labels: what the others' last change of each file was for: it names their side of a conflict.
+        edits: the program's edits, by path.
+        labels: the purpose of each file's last change by others, which labels their side of a conflict.
     """
     moved = set(new.files.since(old.files))
     # No program's edit has such a path, and libgit2 would refuse some of them.

@@ -94,7 +94,7 @@ class Reads:
         new = {path: time for path, time in (opened or {}).items() if path not in self._known}
         for path, (inode, time) in self._known.items():
             status = files.get(path)
-            # What has another inode was replaced: its time tells nothing.
+            # A file with another inode was replaced, so its access time is meaningless.
             if status is not None and status.st_ino == inode and status.st_atime_ns != time:
                 new[path] = status.st_atime_ns
         self.watch({path: files[path] for path in new if path in files})

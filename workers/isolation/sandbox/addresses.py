@@ -44,9 +44,9 @@ async def permitted_address(
     return choose_address(resolved, here)
 
 
-def choose_address(found: Sequence[_Address], refused: Collection[_Address]) -> str | None:
+def choose_address(resolved: Sequence[_Address], refused: Collection[_Address]) -> str | None:
     """Return the first of a host's addresses that is public and not refused."""
-    return next((str(address) for address in found if is_public(address) and address not in refused), None)
+    return next((str(address) for address in resolved if is_public(address) and address not in refused), None)
 
 
 def is_public(address: _Address) -> bool:

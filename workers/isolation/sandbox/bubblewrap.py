@@ -92,7 +92,7 @@ def bubblewrap_arguments(
     Args:
         program: the path of bubblewrap.
         view: what the command sees of the host.
-        filter_descriptor: of the filter of system calls.
+        filter_descriptor: the descriptor of the seccomp filter.
         start: the folder of the checkout that the command starts in.
         variables: set for the command alone. In bubblewrap's own environment, LD_PRELOAD would run outside.
         etc: the files and folders of the library that are also shown in /etc.

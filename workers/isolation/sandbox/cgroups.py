@@ -34,8 +34,8 @@ class ControlGroup:
         return self.path / "cgroup.procs"
 
     def kill(self) -> None:
-        """Kill whatever is in the group and may be seen from here. What may not is listed as 0, and to kill
-        0 is to kill one's own process group."""
+        """Kill the group's processes that are visible here. The others are listed as 0, and killing
+        0 would kill our own process group."""
         for pid in {int(line) for line in _read(self.procs).split()} - {0}:
             try:
                 os.kill(pid, signal.SIGKILL)

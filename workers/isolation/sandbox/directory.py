@@ -43,7 +43,7 @@ class Directory:
         """Open a directory below this one; "" is this one.
 
         Raises:
-            OSError: it isn't there, or a part of the path is no directory.
+            OSError: it does not exist, or a part of the path is not a directory.
         """
         here = os.dup(self._root)
         try:
@@ -51,7 +51,7 @@ class Directory:
                 if create:
                     with contextlib.suppress(FileExistsError):
                         os.mkdir(part, 0o755, dir_fd=here)
-                        give(part, self._owner, here)
+                        set_owner(part, self._owner, here)
                 below = open_folder(part, here)
                 os.close(here)
                 here = below
@@ -70,7 +70,7 @@ class Directory:
         """Write a file. An existing one is replaced atomically.
 
         Raises:
-            OSError: a part of the path is no directory, or the disk is full.
+            OSError: a part of the path is not a directory, or the disk is full.
         """
         parent, _, name = path.rpartition("/")
         with self.folder(parent, create=True) as folder:
@@ -82,7 +82,7 @@ class Directory:
                     rights = 0o755 if mode is Mode.EXECUTABLE else 0o644
                     with os.fdopen(os.open(new, _NEW, rights, dir_fd=folder), "wb") as file:
                         file.write(content)
-                give(new, self._owner, folder)
+                set_owner(new, self._owner, folder)
                 os.rename(new, name, src_dir_fd=folder, dst_dir_fd=folder)
             except OSError:
                 with contextlib.suppress(FileNotFoundError):
@@ -95,15 +95,15 @@ class Directory:
         """Write new files, with times that mark them as old and unread.
 
         Args:
-            files: what each shall hold.
-            contents: of these files.
+            files: the entry of each path.
+            contents: the contents of these files.
             now_ns: the time, in nanoseconds.
 
         Returns:
             The status of each file.
 
         Raises:
-            OSError: one exists, a part of a path is no directory, or the disk is full.
+            OSError: one exists, a part of a path is not a directory, or the disk is full.
         """
         written: dict[str, os.stat_result] = {}
         by_folder: dict[str, list[tuple[str, Entry]]] = {}
@@ -114,7 +114,7 @@ class Directory:
             with self.folder(parent, create=True) as folder:
                 for name, entry in named:
                     self._create(folder, name, entry, contents)
-                    give(name, self._owner, folder)
+                    set_owner(name, self._owner, folder)
                     os.utime(name, ns=unread_times(now_ns), dir_fd=folder, follow_symlinks=False)
                     path = f"{parent}/{name}" if parent else name
                     written[path] = os.stat(name, dir_fd=folder, follow_symlinks=False)
@@ -134,15 +134,15 @@ class Directory:
 
     def make_folder(self, path: str) -> None:
         """Make sure that a directory exists, replacing anything else at its path."""
-        while (blocker := self.obstacle(f"{path}/.")) is not None and blocker != f"{path}/.":
+        while (blocker := self.blocking_path(f"{path}/.")) is not None and blocker != f"{path}/.":
             parent, _, name = blocker.rpartition("/")
             with self.folder(parent) as folder:
                 os.unlink(name, dir_fd=folder)
         with self.folder(path, create=True):
             return
 
-    def obstacle(self, path: str) -> str | None:
-        """Return the obstacle to a new file: the path if it exists, or a part of it that is no directory."""
+    def blocking_path(self, path: str) -> str | None:
+        """Return the path that blocks a new file: itself, or a parent that is not a directory."""
         parts = path.split("/")
         for end in range(1, len(parts) + 1):
             with self.folder("/".join(parts[: end - 1])) as folder:
@@ -179,7 +179,7 @@ class Directory:
             return None
 
 
-def give(path: str | Path, owner: os.stat_result, folder: int | None = None) -> None:
+def set_owner(path: str | Path, owner: os.stat_result, folder: int | None = None) -> None:
     """Give a new file to the owner of another one, because root's sandboxes run as the user `nobody`."""
     if owner.st_uid != os.geteuid():
         os.chown(path, owner.st_uid, owner.st_gid, dir_fd=folder, follow_symlinks=False)

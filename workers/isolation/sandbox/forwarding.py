@@ -66,7 +66,7 @@ class Forwarding:
             The variables by which programs find the way.
         """
         policy = self._sandbox.policy
-        if not self._sandbox.is_walled:  # programs have the worker's network
+        if not self._sandbox.is_isolated:  # programs have the worker's network
             return {}
         rules = DownloadRules(policy.toolchains.web, is_enabled=policy.agent_downloads)
         variables = await self._start_proxy(policy.refused, rules)

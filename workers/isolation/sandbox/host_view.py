@@ -64,7 +64,7 @@ def _is_source(path: Path, project: str, checkout: Directory) -> bool:
     """Return whether a path is part of the user's clone, so that the checkout has a newer version of it."""
     if not is_below(path, [project]) or os.path.exists(path / "pyvenv.cfg"):
         return False
-    return checkout.obstacle(os.path.relpath(path, project)) is not None
+    return checkout.blocking_path(os.path.relpath(path, project)) is not None
 
 
 def _links(checkout: Directory, folder: str, mounts: Sequence[str]) -> Iterator[str]:

@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Namespaces:
-    """Descriptors. What they name is gone, files included, when the last process has closed them."""
+    """Descriptors of namespaces, which vanish with their files once the last process has closed them."""
 
     spaces: tuple[int, ...]
     """Descriptors of the user, mount and network namespaces."""
@@ -103,7 +103,7 @@ async def open_namespaces(disk_bytes: int, files: int) -> Namespaces:
 
 
 def _answer(opener: socket.socket, pid: int) -> Namespaces | None:
-    """Do for the opener what only a process outside can, and take what it made. None: it has failed."""
+    """Map the opener's ids from outside, and receive its descriptors. Return None if it has failed."""
     try:
         if not opener.recv(1):
             return None

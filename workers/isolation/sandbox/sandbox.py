@@ -137,13 +137,13 @@ class Sandbox:
     def __init__(
         self,
         program: str | None,
-        made: Namespaces | ScratchDirectory,
+        storage: Namespaces | ScratchDirectory,
         groups: Sequence[cgroups.ControlGroup],
         limits: Limits,
         policy: SandboxPolicy,
     ) -> None:
         """Use `open_sandbox`."""
-        self._program, self._made, self._groups = program, made, groups
+        self._program, self._made, self._groups = program, storage, groups
         self._limits, self._lenient = limits, policy.unsandboxed
         self.policy, self.toolchains = policy, policy.toolchains
         self.layers: Sequence[Path] = ()
@@ -156,15 +156,15 @@ class Sandbox:
         self._threads: list[asyncio.Future[Any]] = []
         self._shared: list[str] = []
         self._etc: list[str] = []
-        if isinstance(made, Namespaces):
+        if isinstance(storage, Namespaces):
             self._stage = STAGE
-            self.root = Path(f"/proc/self/fd/{made.root}")
+            self.root = Path(f"/proc/self/fd/{storage.root}")
             self.add_to_library(EMPTY, b"")
             for name, text in ACCOUNTS.items():
                 self.add_to_etc(name, text.encode())
         else:
-            self._stage = str(made.path)
-            self.root = made.path
+            self._stage = str(storage.path)
+            self.root = storage.path
             for name in (*WRITABLE, places.LIBRARY):
                 (self.root / name).mkdir()
 
@@ -184,10 +184,10 @@ class Sandbox:
     @property
     def library(self) -> str:
         """A directory that programs may only read, as they see it. It is `LIBRARY` below the root."""
-        return LIBRARY_INSIDE if self.is_walled else f"{self._stage}/{places.LIBRARY}"
+        return LIBRARY_INSIDE if self.is_isolated else f"{self._stage}/{places.LIBRARY}"
 
     @property
-    def is_walled(self) -> bool:
+    def is_isolated(self) -> bool:
         """False if programs run without a sandbox, since the worker was started to allow that."""
         return self._program is not None
 
@@ -250,7 +250,7 @@ class Sandbox:
             argv: the program, looked up in the environment's PATH, and its arguments.
             environment: variables in addition to those of every sandbox.
             read_only: directories and files of the host that the program may read, at their own paths.
-            stderr: where it goes: by default to `Session.errors`.
+            stderr: the destination of stderr, by default `Session.errors`.
             directory: the folder of the checkout that the program starts in; empty: the top.
             stdio: used in place of the session's pipes, such as the terminal of `convoy shell`.
             has_input: stdin is a pipe for `Session.write`. Otherwise it is /dev/null, since programs such as
@@ -270,7 +270,7 @@ class Sandbox:
         if self._program is None:
             return await self._launch(command)
         variables = {name: value for name, value in self.variables.items() if name not in (environment or {})}
-        return await self._launch_walled(replace(command, read_only=read_only), variables)
+        return await self._launch_isolated(replace(command, read_only=read_only), variables)
 
     async def start_beside(
         self, argv: Sequence[str], variables: Mapping[str, str], *, read_only: Sequence[str], directory: str
@@ -278,7 +278,7 @@ class Sandbox:
         """Start a program that runs beside the others until the sandbox is closed. See `start`.
 
         What it writes to the checkout stays with it, so it is never taken for an agent's edit. That needs
-        a walled sandbox. `variables` are added to `self.variables`.
+        an isolated sandbox. `variables` are added to `self.variables`.
         """
         await self._add_user_files()
         base_variables = environment_of(self._stage, self.toolchains, {})
@@ -287,18 +287,20 @@ class Sandbox:
         )
         if self._program is None:
             return await self._launch(replace(command, environment={**base_variables, **variables}))
-        return await self._launch_walled(command, {**self.variables, **variables})
+        return await self._launch_isolated(command, {**self.variables, **variables})
 
-    async def _launch_walled(self, command: _Command, variables: Mapping[str, str]) -> Session:
-        assert self._program is not None, "the sandbox is walled"
+    async def _launch_isolated(self, command: _Command, variables: Mapping[str, str]) -> Session:
+        assert self._program is not None, "the sandbox is isolated"
         rules = seccomp.filter_program(platform.machine(), owned_memory_only=not self._counts_memory)
         view = await self.in_thread(view_of, self.toolchains, command.read_only, self.checkout)
         with _readable(rules) as descriptor:
-            walls = bubblewrap_arguments(
+            bubblewrap = bubblewrap_arguments(
                 self._program, view, descriptor, command.directory, variables, self._etc
             )
-            walled = replace(command, argv=[*walls, *command.argv], read_only=view.read_only, directory="")
-            return await self._launch(replace(walled, descriptors=(descriptor,)))
+            wrapped = replace(
+                command, argv=[*bubblewrap, *command.argv], read_only=view.read_only, directory=""
+            )
+            return await self._launch(replace(wrapped, descriptors=(descriptor,)))
 
     async def _add_user_files(self) -> None:
         """Add the user's tool settings and shared files, before the first program of any kind."""
@@ -310,14 +312,14 @@ class Sandbox:
         """Write the user's tool settings, unless `prepare` has left its own version of them."""
         with Directory(self.home) as home:
             for path, content, mode in self.toolchains.home_files(inside(places.HOME, self._stage)):
-                if home.obstacle(path) is None:
+                if home.blocking_path(path) is None:
                     home.write(path, content, mode=mode)
 
     def _add_shared_files(self) -> None:
         """Copy the user's ignored files into the checkout. A tracked file is never replaced."""
         with Directory(self.checkout) as checkout:
             for path, file in place_files(self.toolchains.shared_files, self.toolchains.project).items():
-                if checkout.obstacle(path) is None:
+                if checkout.blocking_path(path) is None:
                     checkout.write(path, file.content, mode=file.mode)
                     self._shared.append(path)
 

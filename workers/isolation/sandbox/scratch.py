@@ -22,7 +22,7 @@ class ScratchDirectory:
     """A new directory of this process's own."""
 
     def __init__(self, parent: Path | None = None) -> None:
-        """Make it in `parent`, by default where temporary files belong."""
+        """Create the directory in `parent`, by default in the system's temporary directory."""
         while True:
             self.path = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}-", dir=parent))
             # Until it is locked, another process may take it for left over and remove it.
@@ -36,7 +36,7 @@ class ScratchDirectory:
             os.close(self._lock)
 
     def remove(self) -> None:
-        """Remove it with all that it holds."""
+        """Remove the directory and its contents."""
         try:
             remove_tree(self.path)
         finally:

@@ -75,7 +75,7 @@ class SandboxServices:
         """
         if not self._services:
             return
-        if not self._sandbox.is_walled:  # the tests would reach the machine's own database on the same port
+        if not self._sandbox.is_isolated:  # the tests would reach the machine's own database on the same port
             raise ServiceFailed(
                 next(iter(self._services)), "can't start: without a sandbox it has no loopback of its own"
             )

@@ -118,7 +118,7 @@ def find_secrets(folder: Path) -> Iterator[Path]:
 
 
 def interpreter_of(program: Path) -> str:
-    """Return the name or path of a script's interpreter; empty if the program is no readable script."""
+    """Return the name or path of a script's interpreter; empty if the program is not a readable script."""
     try:
         with program.open("rb") as file:
             first = file.readline(512)
@@ -131,7 +131,7 @@ def interpreter_of(program: Path) -> str:
 
 
 def matching(folder: Path, patterns: Iterable[str]) -> Iterator[Path]:
-    """Yield the existing paths below a directory that match a glob. What can't be read counts as absent."""
+    """Yield the existing paths below a directory that match a glob. Unreadable ones count as absent."""
     for pattern in patterns:
         with contextlib.suppress(OSError):
             yield from sorted(filter(os.path.exists, folder.glob(pattern)))

@@ -125,7 +125,7 @@ class WorkspaceAccess:
         source: Source,
         lineage: Lineage,
         task_id: str,
-        found: Differences,
+        differences: Differences,
         tip: str,
         origin: str,
         *,
@@ -139,7 +139,7 @@ class WorkspaceAccess:
         if answer is not None:
             return _reason(answer)
         await asyncio.to_thread(protect, source, tip, self.cache)
-        *parts, last = parts_of(await self._edits(source, lineage, found))
+        *parts, last = parts_of(await self._edits(source, lineage, differences))
         for part in parts:
             # A commit is taken in when its last part is. Conflicts are in the first one: if they can't be
             # merged, nothing has landed. Parts are named by their files: after a crash, other ones are left.
@@ -157,11 +157,11 @@ class WorkspaceAccess:
         record = self.writer.ownerless(workspace, task_id, proposed)
         return _reason(await self.writer.answer(record, MERGE_SECONDS))
 
-    async def _edits(self, source: Source, lineage: Lineage, found: Differences) -> Sequence[Edit]:
-        paths = [path for path in found if is_normal(path)]
+    async def _edits(self, source: Source, lineage: Lineage, differences: Differences) -> Sequence[Edit]:
+        paths = [path for path in differences if is_normal(path)]
         snapshot = await self.workspaces.snapshot(lineage.workspace, paths)
         with await self.attributes(source, lineage.workspace, paths) as attributes:
-            return await asyncio.to_thread(edits_of, source.repo, found, snapshot.files, attributes)
+            return await asyncio.to_thread(edits_of, source.repo, differences, snapshot.files, attributes)
 
     async def _proposed(
         self, source: Source, workspace: str, commit: str, tip: str, edits: Sequence[Edit], origin: str
@@ -226,7 +226,7 @@ def files_after(base: Files, changes: Sequence[Change]) -> dict[str, Entry]:
 
 
 def edits_of(
-    repo: pygit2.Repository, found: Differences, now: Mapping[str, SeenFile], attributes: Attributes
+    repo: pygit2.Repository, differences: Differences, now: Mapping[str, SeenFile], attributes: Attributes
 ) -> tuple[Edit, ...]:
     """Return a commit's changes as edits of a workspace that now holds these files.
 
@@ -237,7 +237,7 @@ def edits_of(
     others: list[Edit] = []
     room = MAX_PROPOSAL_BYTES - sum(map(_size, now))
     for path, file in now.items():
-        base, result = found[path]
+        base, result = differences[path]
         stored = _as_stored(file, attributes)
         if result in (file.entry, stored):
             continue

@@ -11,7 +11,7 @@ class LaunchPlan(NamedTuple):
     report: int
     """Descriptor that reports are written to."""
     namespaces: list[int]
-    """Descriptors of those that the opener made. With them the command is bubblewrap with its arguments.
+    """Descriptors of the opener's namespaces. If there are any, the command is a call of bubblewrap.
     Empty: there is no sandbox."""
     stage: str
     """`STAGE`, or without a sandbox a directory that replaces it."""

@@ -79,7 +79,7 @@ class _Child:
             def ask_parent() -> None:
                 os.write(asking[1], b"?")
                 if not os.read(answering[0], 1):
-                    os._exit(1)  # the parent has said why
+                    os._exit(1)  # the parent has reported the cause
 
             start(plan, command, ask_parent)
         except (OSError, SetUpError, ValueError) as error:
@@ -199,7 +199,7 @@ def main(argv: list[str]) -> NoReturn:
     """Run the command `argv[2:]` by the plan `argv[1]`, and exit as it did (128 + N: ended by signal N)."""
     plan = LaunchPlan(*json.loads(argv[1]))
     signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
-    libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # no process of the command gets away from below us
+    libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # adopt orphans, so that no process escapes
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
     if os.getppid() != plan.worker:
         sys.exit(1)  # it was killed before that

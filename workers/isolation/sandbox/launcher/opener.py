@@ -73,7 +73,7 @@ def _make_sockets() -> list[int]:
 
 
 def main(argv: list[str]) -> None:
-    """Make everything, and send it with a `!`. Before that a `?` asks the worker to map the ids."""
+    """Create the namespaces, and send them with a `!`. First a `?` asks the worker to map the ids."""
     number, size, files = argv[1:]
     os.umask(0o022)
     worker = int(number)

@@ -143,7 +143,7 @@ def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> by
     status, after = _stat(directory, path), None
     if status is not None:
         after = directory.read(path, status.st_size) if status.st_size <= room else None
-        if after is None or checkout.secrets.obstacle(path, after):
+        if after is None or checkout.secrets.why_refused(path, after):
             return b""
     before = checkout.content_of(path)
     old = {} if before is None else {path: checkout.tree.files.get(path, Entry(blob=blob_id(before)))}

@@ -214,11 +214,11 @@ class EditRound:
         self._objection = "\n\n".join(filter(None, (objection.message, reconciled.notice)))
         return replace(objection, message=self._objection)
 
-    async def _add_unseen_files(self, objection: Objection | None, made: Collected) -> Objection | None:
+    async def _add_unseen_files(self, objection: Objection | None, collected: Collected) -> Objection | None:
         """Add the notice of ignored and uncommitted files to an objection, or give it a turn of its own."""
-        if not (objection or made.edits):  # it has only answered, or found nothing to do
+        if not (objection or collected.edits):  # it has only answered, or found nothing to do
             return None
-        notice = await asyncio.to_thread(self._unseen.take_notice, made)
+        notice = await asyncio.to_thread(self._unseen.take_notice, collected)
         if not notice or self.run.program.starts_over:
             return objection
         if objection is None:
@@ -245,13 +245,13 @@ class EditRound:
             return unapplied_work(side_work)
         return await asyncio.to_thread(judge_edits, self.task, self._work, ended, self.checkout, collected)
 
-    async def _follow_workspace(self, made: Collected) -> str:
+    async def _follow_workspace(self, collected: Collected) -> str:
         """Update the running agent's checkout. Return a message if files that it knows have changed."""
         try:
             return (
                 ""
                 if self.task.on_move is OnMove.IGNORE
-                else await self._move(made) or await self._red_head_message()
+                else await self._move(collected) or await self._red_head_message()
             )
         except Unavailable:  # the next call finds the same changes
             return ""
@@ -278,7 +278,7 @@ class EditRound:
             ]
         )
 
-    async def _move(self, made: Collected) -> str:
+    async def _move(self, collected: Collected) -> str:
         workspace, snapshot = self.task.workspace, self.checkout.snapshot
         changes = await self.tools.workspaces.changes(workspace, snapshot)
         if not changes or changes[-1].number == self._unreachable:
@@ -292,7 +292,7 @@ class EditRound:
             logger.exception("the checkout of task %s stays at snapshot %d", self.task.task_id, snapshot)
             self._unreachable = changes[-1].number
             return ""
-        known = dict.fromkeys((*made.reads, *(edit.path for edit in made.edits)), snapshot)
+        known = dict.fromkeys((*collected.reads, *(edit.path for edit in collected.edits)), snapshot)
         purposes = changed_since(known, [change for change in changes if change.number <= moved.snapshot])
         return messages.moved_message(purposes) if purposes else ""
 
@@ -367,15 +367,15 @@ class EditRound:
             (version.offset for version in reversed(versions) if version.entry == change.before), IN_GIT
         )
 
-    async def _reconcile_draft(self, made: Collected) -> Reconciled:
+    async def _reconcile_draft(self, collected: Collected) -> Reconciled:
         try:
-            return await self.others.reconcile(made)
+            return await self.others.reconcile(collected)
         except Unavailable:
             raise
         except Exception:
             # The draft records where its work began, so the next round makes the same comparison.
             logger.exception("the draft of task %s is stored as its agent left it", self.task.task_id)
-            return Reconciled(made, (), (), (), "")
+            return Reconciled(collected, (), (), (), "")
 
     async def collect_draft(self) -> StoredResult:
         """Return the agent's work so far. Its checkout stays as it is, so the agent may be running."""

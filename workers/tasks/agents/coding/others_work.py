@@ -138,10 +138,10 @@ class OthersWork:
         )
 
     async def reconcile_again(
-        self, earlier: Reconciled, made: Collected, changed: Sequence[FileChange]
+        self, earlier: Reconciled, collected: Collected, changed: Sequence[FileChange]
     ) -> Reconciled:
         """Reconcile edits once more, after a hook has `changed` some files: it may undo work as well."""
-        later = await self.reconcile(made)
+        later = await self.reconcile(collected)
         writes = {write.path: write for write in (*earlier.writes, *changed, *later.writes)}
         return Reconciled(
             made=later.made,

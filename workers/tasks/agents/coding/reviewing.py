@@ -66,9 +66,9 @@ async def review(work: ReviewWork, held: HeldChange | None, runs: AgentRuns) -> 
         return proposal_of(task, answer, result_of_review(work, vote), tools.agent_id, snapshot, (), reads)
 
 
-async def _judge_vote(run: AgentRun, given: Collected, vote: Vote) -> Objection | None:
+async def _judge_vote(run: AgentRun, initial: Collected, vote: Vote) -> Objection | None:
     """Object to an approval of other files than those that would land."""
-    if vote.approved and (edited := _differences(given, await run.checkout.collect())):
+    if vote.approved and (edited := _differences(initial, await run.checkout.collect())):
         return Objection(f"it edited {listed(edited)}", review_messages.edited_message(edited, VOTE.path))
     return None
 
@@ -89,15 +89,15 @@ async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Pr
 
 
 async def _judge_tests(
-    run: AgentRun, hooks: AgentHooks, given: Collected, writes: Sequence[str], ended: Ended
+    run: AgentRun, hooks: AgentHooks, initial: Collected, writes: Sequence[str], ended: Ended
 ) -> Sequence[FileChange] | Objection:
     collected, refusal = await run.checkout.collect(), None
-    if _differences(given, collected):
+    if _differences(initial, collected):
         collected, changed, refusal = await hooks.apply(run.checkout, collected)
         await asyncio.to_thread(run.checkout.write_edits, changed)
     if protected := protected_edits(run.task, collected):
         return protected
-    edited = _differences(given, collected)
+    edited = _differences(initial, collected)
     tests = {
         edit.path: edit for edit in collected.edits if edit.after is not None and matches(writes, edit.path)
     }
@@ -111,10 +111,12 @@ async def _judge_tests(
     return refusal or [tests[path] for path in edited]
 
 
-def _differences(given: Collected, made: Collected) -> list[str]:
+def _differences(initial: Collected, collected: Collected) -> list[str]:
     """Return the paths that an agent has changed in a checkout that had edits from the start."""
-    before, after = ({(edit.path, edit.after) for edit in side.edits} for side in (given, made))
-    return sorted({path for path, _ in before ^ after} | (made.left_out.keys() - given.left_out.keys()))
+    before, after = ({(edit.path, edit.after) for edit in side.edits} for side in (initial, collected))
+    return sorted(
+        {path for path, _ in before ^ after} | (collected.left_out.keys() - initial.left_out.keys())
+    )
 
 
 @asynccontextmanager

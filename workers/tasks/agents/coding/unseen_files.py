@@ -36,16 +36,16 @@ class UnseenFiles:
         if isinstance(draft, Proposed) and isinstance(draft.result, Worked):
             self._earlier_new = draft.result.new_files
 
-    def take_notice(self, made: Collected) -> str:
+    def take_notice(self, collected: Collected) -> str:
         """Return a message about the files that may be dropped or added by mistake; empty if there are none.
 
         A round has at most one notice, and no file is in two of them. Reads files.
         """
         if self._has_notice:
             return ""
-        ignored = [file.path for file in self._checkout.find_ignored(made) if file.is_work]
-        has_commit = made.untracked and self._checkout.commits.messages
-        ignored, untracked = self._unnamed(ignored), self._unnamed(made.untracked if has_commit else ())
+        ignored = [file.path for file in self._checkout.find_ignored(collected) if file.is_work]
+        has_commit = collected.untracked and self._checkout.commits.messages
+        ignored, untracked = self._unnamed(ignored), self._unnamed(collected.untracked if has_commit else ())
         self.named += (*ignored, *untracked)[:MAX_EDITS]
         self._has_notice = bool(ignored or untracked)
         return messages.unseen_files_message(ignored, untracked)
@@ -53,14 +53,14 @@ class UnseenFiles:
     def _unnamed(self, paths: Sequence[str]) -> list[str]:
         return sorted({stored_name(self._checkout, path) for path in paths}.difference(self.named))
 
-    def add_to(self, result: Worked, made: Collected) -> Worked:
+    def add_to(self, result: Worked, collected: Collected) -> Worked:
         """Return the result with the task's new and ignored files, and keep the latter. Reads files."""
-        checkout, edits = self._checkout, {edit.path: edit for edit in made.edits}
+        checkout, edits = self._checkout, {edit.path: edit for edit in collected.edits}
 
         def is_in_project(path: str) -> bool:
             return edits[path].after is not None if path in edits else path in checkout.tree.files
 
-        ignored_files = sorted(checkout.find_ignored(made), key=lambda file: not file.is_work)[
+        ignored_files = sorted(checkout.find_ignored(collected), key=lambda file: not file.is_work)[
             :MAX_IGNORED_FILES
         ]
         kept, room = dict[str, LeftOut](), MAX_IGNORED_BYTES
@@ -72,6 +72,6 @@ class UnseenFiles:
                 kept[file.path] = file if len(file.patch) <= room else replace(file, patch=b"")
                 room -= len(kept[file.path].patch)
         self.ignored = tuple(kept.values())
-        new = {*self._earlier_new, *(edit.path for edit in made.edits if edit.before is None)}
+        new = {*self._earlier_new, *(edit.path for edit in collected.edits if edit.before is None)}
         new_files = sorted(filter(is_in_project, new))[:MAX_EDITS]
         return replace(result, new_files=tuple(new_files), ignored_files=tuple(kept))

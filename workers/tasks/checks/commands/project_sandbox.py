@@ -102,7 +102,7 @@ class ProjectSandbox:
             cause=cause,
             exit_code=exit_code,
             excerpt=excerpt,
-            is_sandboxed=self.sandbox.is_walled,
+            is_sandboxed=self.sandbox.is_isolated,
             unset_limits=session.unset_limits,
             seconds=seconds,
         )

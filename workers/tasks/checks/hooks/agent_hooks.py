@@ -32,38 +32,38 @@ class AgentHooks:
     """The job's `protect`."""
 
     async def apply(
-        self, checkout: Checkout, made: Collected
+        self, checkout: Checkout, collected: Collected
     ) -> tuple[Collected, Sequence[FileChange], Objection | None]:
         """Run the hooks on an agent's edits. Its checkout stays as it is.
 
         Returns:
             The edits as the hooks have left them, the files that the hooks have changed, and their refusal.
         """
-        if not (self.runner.hooks and made.edits):
-            return made, (), None
+        if not (self.runner.hooks and collected.edits):
+            return collected, (), None
         tree = checkout.tree
-        result = await self.runner.run(tree, with_edits(tree, made.edits))
-        if result.obstacle:
-            self.report(self.runner.warning(result.obstacle))
+        result = await self.runner.run(tree, with_edits(tree, collected.edits))
+        if result.problem:
+            self.report(self.runner.warning(result.problem))
         changed = await asyncio.to_thread(self._select, result.edits, checkout.secrets)
-        edits = {edit.path: edit for edit in (*made.edits, *changed)}
-        made = replace(
-            made,
+        edits = {edit.path: edit for edit in (*collected.edits, *changed)}
+        collected = replace(
+            collected,
             edits=tuple(edit for edit in edits.values() if edit.before != edit.after),
-            reads={path: number for path, number in made.reads.items() if path not in edits},
+            reads={path: number for path, number in collected.reads.items() if path not in edits},
         )
         if not result.refusal:
-            return made, changed, None
+            return collected, changed, None
         reason = f"the project's pre-commit hook refuses its edits: {result.cause}"
         message = messages.hook_message(result.refusal, [edit.path for edit in changed])
-        return made, changed, Objection(reason, message)
+        return collected, changed, Objection(reason, message)
 
     def _select(self, edits: Sequence[FileChange], secrets: SharedSecrets) -> list[FileChange]:
         """Return the hooks' edits that may land, and warn of the others. No agent could prevent them."""
         kept, dropped = [], {}
         for edit in (edit for edit in edits if edit.path not in secrets.paths):
-            if obstacle := self._obstacle(edit, secrets):
-                dropped[secrets.safe_name(edit.path)] = obstacle
+            if reason := self._why_refused(edit, secrets):
+                dropped[secrets.safe_name(edit.path)] = reason
             else:
                 kept.append(edit)
         if dropped:
@@ -71,7 +71,7 @@ class AgentHooks:
             self.report(f"edits of the pre-commit hook were dropped: {named}")
         return kept
 
-    def _obstacle(self, edit: FileChange, secrets: SharedSecrets) -> str:
+    def _why_refused(self, edit: FileChange, secrets: SharedSecrets) -> str:
         content = edit.content or b""
         if protected_paths(self.protect, [(edit.path, edit.after)]):
             return "it is protected"
@@ -83,4 +83,4 @@ class AgentHooks:
             and not stays_inside(edit.path, content)
         ):
             return "the link leads out of the repository"
-        return secrets.obstacle(edit.path, content)
+        return secrets.why_refused(edit.path, content)

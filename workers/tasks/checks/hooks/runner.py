@@ -66,7 +66,7 @@ class HookResult:
 
     refusal: str = ""
     """The hooks' output, if they refuse the change."""
-    obstacle: str = ""
+    problem: str = ""
     """Why they can't judge any change, in one line."""
     edits: Sequence[FileChange] = ()
     """The files that they have changed, as edits of the tree before the change."""
@@ -98,13 +98,13 @@ class HookRunner:
             changed = await self._run(before, after)
             # If the change edits the hooks, a missing tool may be its fault.
             if not may_be_broken and (missing := _missing_tool(changed)):
-                changed = HookResult(obstacle=missing)
+                changed = HookResult(problem=missing)
             return bool(changed.refusal)
 
         async def accepts_no_change() -> bool:
             nonlocal unchanged
-            unchanged = HookResult(obstacle=await self._obstacle_without_change(before))
-            return not unchanged.obstacle
+            unchanged = HookResult(problem=await self._problem_without_change(before))
+            return not unchanged.problem
 
         blame = await investigate(refuses_change, accepts_no_change)
         return unchanged if blame is Blame.BASELINE else changed
@@ -113,18 +113,18 @@ class HookRunner:
         """Try the hooks on one file of each type, and return a line for the user on whether they run."""
         before = tree.changed(dict.fromkeys(_samples(tree.committed.keys() & tree.files.keys())))
         result = await self._run(before, tree)
-        obstacle = result.obstacle or _missing_tool(result)
-        if obstacle := obstacle or (result.refusal and await self._obstacle_without_change(tree)):
-            return f"Warning: {self.warning(obstacle)}"
+        problem = result.problem or _missing_tool(result)
+        if problem := problem or (result.refusal and await self._problem_without_change(tree)):
+            return f"Warning: {self.warning(problem)}"
         return f"Hooks: {self.hooks!r} runs on each agent's changed files"
 
-    def warning(self, obstacle: str) -> str:
-        return f"the hooks can't run, so changes land without {self.hooks!r}: {obstacle}"
+    def warning(self, problem: str) -> str:
+        return f"the hooks can't run, so changes land without {self.hooks!r}: {problem}"
 
-    async def _obstacle_without_change(self, tree: SnapshotTree) -> str:
+    async def _problem_without_change(self, tree: SnapshotTree) -> str:
         self.commands.log.note("[the hooks run again, without any change]")
         result = await self._run(tree, tree)
-        return f"they fail without any change: {result.cause}" if result.refusal else result.obstacle
+        return f"they fail without any change: {result.cause}" if result.refusal else result.problem
 
     async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
         commands, manager = self.commands, manager_of(self.hooks)
@@ -140,7 +140,7 @@ class HookRunner:
         except AgentError as error:
             outcome = outcome_of_prepare(error)
             if isinstance(error, DownloadFailed):  # the control run would find its results in the cache
-                return HookResult(obstacle=f"a download failed ({error.cause})")
+                return HookResult(problem=f"a download failed ({error.cause})")
             if isinstance(error, PrepareFailed) and error.command == manager.install:
                 return HookResult(error.describe("their installation"), cause=outcome.cause)
             return HookResult(outcome.output, cause=outcome.cause)
@@ -151,7 +151,7 @@ class HookRunner:
                 outcome = await project.run(argv, label=self.hooks)
                 edits = await project.sandbox.in_thread(_read_edits, project.sandbox, before)
         except ServiceFailed as failed:
-            return HookResult(obstacle=failed.cause)
+            return HookResult(problem=failed.cause)
         if outcome.has_passed:
             return HookResult(edits=edits)
         refusal = without_colours(outcome.output) or outcome.cause
@@ -183,7 +183,7 @@ def _read_edits(sandbox: Sandbox, tree: SnapshotTree) -> list[FileChange]:
                 if content is None or (room := room - len(content)) < 0:
                     raise AgentError(f"the hooks' edits are over {MAX_PROPOSAL_BYTES:,} bytes, or unreadable")
                 entry = Entry(blob=blob_id(content), mode=_MODES[mode])
-            if not tree.obstacle(path):
+            if not tree.why_refused(path):
                 edits.append(FileChange(path, tree.files.get(path), entry, content))
     return edits
 

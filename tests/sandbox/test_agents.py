@@ -192,7 +192,7 @@ def test_no_edit_is_lost_while_both_sides_write(tmp_path: Path) -> None:
                 assert (one.checkout.path / "a.txt").read_bytes().startswith(b"mine %d\n" % number)
             lines[0] = b"mine 25\n"
             assert (await one.checkout.move_to(25)).snapshot == 25
-            made = (await others.reconcile(await one.checkout.collect())).made
+            made = (await others.reconcile(await one.checkout.collect())).collected
             assert {edit.path: edit.content for edit in made.edits} == {"a.txt": b"".join(lines)}
 
     asyncio.run(check())

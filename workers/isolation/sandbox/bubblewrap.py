@@ -51,13 +51,13 @@ def inside(directory: str, stage: str) -> str:
     return _INSIDE[directory] if stage == STAGE else f"{stage}/{directory}"
 
 
-def environment_of(stage: str, toolchains: Toolchains, given: Mapping[str, str]) -> dict[str, str]:
+def environment_of(stage: str, toolchains: Toolchains, variables: Mapping[str, str]) -> dict[str, str]:
     """Return the whole environment of a command. Of the worker's it has only what the toolchains pass on.
 
     Args:
         stage: `STAGE`, or without a sandbox the directory that replaces it.
         toolchains: the user's tools.
-        given: the variables of this command.
+        variables: the variables of this command.
     """
     home = inside(places.HOME, stage)
     return {
@@ -65,12 +65,12 @@ def environment_of(stage: str, toolchains: Toolchains, given: Mapping[str, str])
         "LANG": "C.UTF-8",
         "PYTHONDONTWRITEBYTECODE": "1",
         "UV_LINK_MODE": "copy",  # home and checkout are separate mounts
-        **({} if "HTTPS_PROXY" in given or stage != STAGE else _OFFLINE),
+        **({} if "HTTPS_PROXY" in variables or stage != STAGE else _OFFLINE),
         **(_NO_LEAK_CHECK if stage == STAGE else {}),
         **toolchains.environment(home),
         "HOME": home,
         "TMPDIR": inside(places.TEMPORARY, stage),
-        **given,
+        **variables,
     }
 
 

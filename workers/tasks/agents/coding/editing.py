@@ -201,12 +201,12 @@ class EditRound:
         reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")
         objection, tree = await self._find_fault(ended, reconciled), self.checkout.tree
         # Before the check, which lacks the ignored files and may fail for that.
-        objection = await self._add_unseen_files(objection, reconciled.made)
+        objection = await self._add_unseen_files(objection, reconciled.collected)
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
-        if objection is None and (failure := await self._check.failure(tree, reconciled.made.edits)):
+        if objection is None and (failure := await self._check.failure(tree, reconciled.collected.edits)):
             objection = failed_check(self._check.command, failure.output, failure.cause)
-            await self._weakening.note_failed_check(reconciled.made.edits, self._check.commands.setup)
+            await self._weakening.note_failed_check(reconciled.collected.edits, self._check.commands.setup)
         if objection is None:
             self._objection = ""
             return reconciled
@@ -228,14 +228,14 @@ class EditRound:
     async def _apply_hooks(
         self, hooks: AgentHooks, reconciled: Reconciled
     ) -> tuple[Reconciled, Objection | None]:
-        collected, changed, refusal = await hooks.apply(self.checkout, reconciled.made)
+        collected, changed, refusal = await hooks.apply(self.checkout, reconciled.collected)
         if changed:
             again = partial(self.others.reconcile_again, reconciled, collected, changed)
             reconciled = await retry_while_unavailable(again, READ_SECONDS, "reading the workspace's changes")
         return reconciled, refusal or (undoes_others(reconciled.questions) if reconciled.questions else None)
 
     async def _find_fault(self, ended: Ended, reconciled: Reconciled) -> Objection | None:
-        collected = reconciled.made
+        collected = reconciled.collected
         side_work = await find_side_work(self.checkout, collected.edits)  # also reads the commits' messages
         if reconciled.questions:
             return undoes_others(reconciled.questions)
@@ -347,7 +347,7 @@ class EditRound:
         return changed_since(known, [change for change in changes if change.task_id not in own])
 
     async def _propose(self, reconciled: Reconciled) -> Proposed:
-        collected = reconciled.made
+        collected = reconciled.collected
         message = commit_message(self._goal, self.checkout.commits.messages, self._earlier_message)
         reply = self.run.answer or ("" if collected.edits else self.run.summary)
         to_reviewers = (self.run.summary or self.run.answer) if self._work.feedback else ""

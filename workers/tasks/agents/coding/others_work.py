@@ -41,9 +41,9 @@ Edits = Mapping[str, FileChange]
 class Reconciled:
     """An agent's edits, with the work of others that they lacked."""
 
-    made: Collected
+    collected: Collected
     writes: Sequence[FileChange]
-    """The files in which `made` differs from the checkout."""
+    """The files in which `collected` differs from the checkout."""
     restored: Sequence[Undoing]
     overlaps: Sequence[Overlap]
     notice: str
@@ -96,10 +96,10 @@ class OthersWork:
         self._notices |= notices_of(undoings)
         return notice_message(undoings, _purposes(changes), work.contents, is_conflict=True)
 
-    async def reconcile(self, made: Collected) -> Reconciled:
+    async def reconcile(self, collected: Collected) -> Reconciled:
         """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""
-        collected = {edit.path: edit for edit in made.edits}
-        edits = self._without_settled(collected)
+        by_path = {edit.path: edit for edit in collected.edits}
+        edits = self._without_settled(by_path)
         changes, work = await self._read(edits)
         restoration = await asyncio.to_thread(
             work.restore, _changed(edits), self._guard(changes, is_notified=False)
@@ -119,15 +119,15 @@ class OthersWork:
         self._notices |= notices_of(undone.undoings)  # those that were only listed
         merged = [undoing for undoing in restoration.undoings if not undoing.question]
         return Reconciled(
-            made=replace(
-                made,
+            collected=replace(
+                collected,
                 edits=tuple(edits.values()),
-                reads={path: number for path, number in made.reads.items() if path not in edits},
+                reads={path: number for path, number in collected.reads.items() if path not in edits},
             ),
             writes=[
                 edits.get(path) or self._unedited(path)
-                for path in collected.keys() | edits.keys()
-                if collected.get(path) != edits.get(path)
+                for path in by_path.keys() | edits.keys()
+                if by_path.get(path) != edits.get(path)
             ],
             restored=restoration.undoings,
             overlaps=[
@@ -144,7 +144,7 @@ class OthersWork:
         later = await self.reconcile(collected)
         writes = {write.path: write for write in (*earlier.writes, *changed, *later.writes)}
         return Reconciled(
-            made=later.made,
+            collected=later.collected,
             writes=[*writes.values()],
             restored=[*earlier.restored, *later.restored],
             overlaps=[*later.overlaps, *(overlap for overlap in earlier.overlaps if not overlap.is_undone)],

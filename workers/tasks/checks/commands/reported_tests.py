@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.isolation.sandbox import reporter
-from codeconvoy.workers.isolation.sandbox.directory import give
+from codeconvoy.workers.isolation.sandbox.directory import set_owner
 from codeconvoy.workers.isolation.sandbox.launcher.plan import LIBRARY
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, Stdio
 from codeconvoy.workers.tasks.checks.commands.causes import describe_failed, shorten
@@ -103,7 +103,7 @@ class _Report:
         fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, MAX_REPORT_BYTES)
         # Write-only from now on: what was reported can't be read back, changed or removed.
         os.chmod(library / _REPORT, 0o200)
-        give(library / _REPORT, sandbox.home.stat())
+        set_owner(library / _REPORT, sandbox.home.stat())
         modules = filter(None, (sandbox.library, sandbox.toolchains.variables.get("PYTHONPATH")))
         self.environment = {
             "PYTHONHASHSEED": "0",

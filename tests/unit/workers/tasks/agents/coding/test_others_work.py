@@ -245,7 +245,7 @@ def test_a_draft_is_kept_if_its_files_can_t_be_compared(tmp_path, monkeypatch):
     as_agent(race.work.checkout, "echo 1 > mine")
     monkeypatch.setattr(race.work.others, "reconcile", fail)
     kept = asyncio.run(race.work._reconcile_draft(collect(race.work.checkout)))
-    assert [edit.path for edit in kept.made.edits] == ["mine"]
+    assert [edit.path for edit in kept.collected.edits] == ["mine"]
 
 
 def test_a_notice_allows_nothing_for_later_changes(tmp_path):

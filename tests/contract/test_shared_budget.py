@@ -26,7 +26,7 @@ from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets, 
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
-from codeconvoy.workers.llm.safeguards.shared_state import RunCells
+from codeconvoy.workers.llm.safeguards.shared_state import VolatileAtomicMap
 from codeconvoy.workers.llm.safeguards.worst_case import worst_of
 from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
@@ -87,8 +87,8 @@ class Ground:
         return RedisStore(self.redis, self.topics.prefix, JOBS)
 
     @property
-    def cells(self) -> RunCells[BudgetState]:
-        return RunCells(self.redis, f"{self.topics.prefix}:budget", BudgetState, 600)
+    def states(self) -> VolatileAtomicMap[BudgetState]:
+        return VolatileAtomicMap(self.redis, f"{self.topics.prefix}:budget", BudgetState, 600)
 
     def log(self) -> JobBudgetLog:
         jobs = StoredJobs(StoredFields(self.store), self.topics.partitions)
@@ -97,7 +97,7 @@ class Ground:
     def worker(self, metrics: ModelMetrics) -> BudgetedProvider:
         metered = MeteredProvider(self.model, ROLE, None, metrics)
         return BudgetedProvider(
-            RetryingProvider(metered), ROLE, None, Budgets(self.cells, self.log(), metrics)
+            RetryingProvider(metered), ROLE, None, Budgets(self.states, self.log(), metrics)
         )
 
     async def race(self, calls: int) -> int:
@@ -175,7 +175,7 @@ def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: World, redi
             refused = await place.race(calls=12)
             assert budget.tokens - WORST < place.model.tokens <= budget.tokens
             assert refused > 0
-            state = await place.cells.look(JOB)
+            state = await place.states.look(JOB)
             assert state is not None and not state.held
             assert state.spent.tokens == place.model.tokens
             ledger = await place.ledger()
@@ -196,7 +196,7 @@ def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(world: W
             assert place.model.tokens <= budget.tokens
             assert place.counted("rebuilt") >= 2
             assert (await place.ledger()).total.tokens == place.model.tokens
-            state = await place.cells.look(JOB)
+            state = await place.states.look(JOB)
             assert state is not None
             held = sum(hold.worst.tokens for hold in state.held.values())
             assert state.spent.tokens <= place.model.tokens <= state.spent.tokens + held
@@ -218,7 +218,7 @@ def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: World, redis
             assert isinstance(old, bytes)
             await place.redis.set(key, b"0" * 40 + old[40:])
             await provider.call(replace(request(), origin=origin))
-            state = await place.cells.look(JOB)
+            state = await place.states.look(JOB)
             assert state is not None and state.spent.tokens == place.model.tokens
             assert place.model.calls == 3 and place.counted("rebuilt") == 1
 
@@ -238,6 +238,6 @@ def test_nothing_is_admitted_while_the_projection_is_away(world: World, redis_ur
             calling.cancel()
             await asyncio.wait([calling])
             assert place.model.calls == 0
-            assert (await place.cells.look(JOB) or BudgetState()).spent == Amounts()
+            assert (await place.states.look(JOB) or BudgetState()).spent == Amounts()
 
     run(go(), WAIT_SECONDS)

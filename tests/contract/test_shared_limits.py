@@ -1,4 +1,4 @@
-"""What a fleet decides on together, in a real Redis: cells under a race, and one call for one prompt."""
+"""What a fleet decides on together, in a real Redis: states under a race, and one call for one prompt."""
 
 import asyncio
 from contextlib import ExitStack
@@ -16,9 +16,9 @@ from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.providers.dialect import Dialect
 from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
 from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
-from codeconvoy.workers.llm.safeguards.breaker import BreakerLimits, BreakerState, admit, noted
+from codeconvoy.workers.llm.safeguards.breaker import BreakerLimits, BreakerState, admit, after_call
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider, RedisReplies
-from codeconvoy.workers.llm.safeguards.shared_state import RedisCells
+from codeconvoy.workers.llm.safeguards.shared_state import RedisAtomicMap
 from tests.contract.worlds import run
 from tests.support.command_line import forks
 from tests.support.llm_server import HANG, Asked, ModelServer, Step, status
@@ -43,8 +43,8 @@ def test_no_change_of_a_cell_is_lost_in_a_race(redis_url: str, prefix: str) -> N
 
     async def go() -> None:
         redis = open_redis(redis_url)
-        fleet = [RedisCells(redis, prefix, Count, 60) for _ in range(WORKERS)]
-        found = await asyncio.gather(*(cells.change("c", one_more) for cells in fleet for _ in range(5)))
+        fleet = [RedisAtomicMap(redis, prefix, Count, 60) for _ in range(WORKERS)]
+        found = await asyncio.gather(*(states.change("c", one_more) for states in fleet for _ in range(5)))
         assert sorted(found) == list(range(1, 5 * WORKERS + 1))
         assert await fleet[0].look("c") == Count(5 * WORKERS)
         assert await redis.ttl(f"{{{prefix}:c}}") > 0
@@ -58,15 +58,17 @@ def test_one_probe_of_the_whole_fleet_is_let_through(redis_url: str, prefix: str
 
     async def go() -> None:
         redis = open_redis(redis_url)
-        fleet = [RedisCells(redis, prefix, BreakerState, 60) for _ in range(WORKERS)]
-        for cells in fleet[:3]:
-            await cells.change("m", lambda state, now: noted(state, now, limits, failed=True, began=now))
+        fleet = [RedisAtomicMap(redis, prefix, BreakerState, 60) for _ in range(WORKERS)]
+        for states in fleet[:3]:
+            await states.change(
+                "m", lambda state, now: after_call(state, now, limits, failed=True, began=now)
+            )
         assert all(
-            [await cells.change("m", lambda s, now: admit(s, now, limits, 9.0)) > 0 for cells in fleet]
+            [await states.change("m", lambda s, now: admit(s, now, limits, 9.0)) > 0 for states in fleet]
         )
         await asyncio.sleep(0.4)
         waits = await asyncio.gather(
-            *(cells.change("m", lambda s, now: admit(s, now, limits, 9.0)) for cells in fleet)
+            *(states.change("m", lambda s, now: admit(s, now, limits, 9.0)) for states in fleet)
         )
         assert sorted(wait > 0 for wait in waits) == [False] + [True] * (WORKERS - 1)
         await redis.aclose()
@@ -82,8 +84,8 @@ def test_what_a_server_refused_is_left_out_by_the_whole_fleet(redis_url: str, pr
         redis = open_redis(redis_url)
         for _ in range(3):
             provider = OpenAIProvider("secret", base_url=f"{server.url}/v1", api="chat")
-            cells = RedisCells(redis, prefix, Dialect, 60)
-            await AdaptingProvider(provider, "m", cells, {}).call(replace(request(), seed=1))
+            states = RedisAtomicMap(redis, prefix, Dialect, 60)
+            await AdaptingProvider(provider, "m", states, {}).call(replace(request(), seed=1))
             await provider.close()
         await redis.aclose()
 
@@ -158,7 +160,7 @@ def test_redis_that_is_away_is_unavailable() -> None:
     async def go() -> None:
         redis = open_redis(f"redis://{CLOSED}/0")
         with pytest.raises(Unavailable):
-            await RedisCells(redis, "p", Count, 60).look("c")
+            await RedisAtomicMap(redis, "p", Count, 60).look("c")
         await redis.aclose()
 
     run(go())

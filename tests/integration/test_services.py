@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.hosting.local.services import (
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
 from codeconvoy.workers.llm.proxy.conversation import CountedRequest
-from codeconvoy.workers.llm.safeguards.chain import shared_cells
+from codeconvoy.workers.llm.safeguards.chain import shared_states
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, TopicPartition
 from tests.contract.worlds import read_all
@@ -253,7 +253,7 @@ def test_the_bundled_redis_keeps_only_prompts_and_the_sizes_of_conversations(tmp
         prompt = RedisPrompts(client, "p", KEEP)._key("text", "w", "1")
         client.set(prompt, "asked", ex=3_600)
         client.set("{p:jobs.7:0}", "state")
-        count = shared_cells(client, "p", "counted", CountedRequest, 60)._key("model:1")
+        count = shared_states(client, "p", "counted", CountedRequest, 60)._key("model:1")
         client.set(count, "tokens")
         server.save_prompts()
         server.stop()

@@ -6,7 +6,7 @@ from importlib import import_module
 
 from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.workers.llm.providers.tls import trusted
+from codeconvoy.workers.llm.providers.tls import ssl_context
 
 LATE = (
     "aiohttp.web",
@@ -21,7 +21,7 @@ gc.disable()
 make_app()
 for name in LATE:
     import_module(name)
-trusted()
+ssl_context()
 Codec.create()
 gc.freeze()  # a fork that looks through all this for garbage would copy it
 gc.enable()

@@ -16,7 +16,7 @@ from codeconvoy.workers.llm.providers.anthropic_provider import AnthropicProvide
 from codeconvoy.workers.llm.providers.dialect import Dialect
 from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
 from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
-from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
+from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 
 T = TypeVar("T")
 KEY = "secret"
@@ -34,9 +34,9 @@ class Make:
     def __call__(
         self, url: str, key: str = KEY, idle_seconds: float = 20.0, **options: str
     ) -> AdaptingProvider:
-        cells: LocalCells[Dialect] = LocalCells(time.monotonic)
+        states: LocalAtomicMap[Dialect] = LocalAtomicMap(time.monotonic)
         chosen = options if self.stream else {"stream": "false", **options}
-        return AdaptingProvider(self._provider(url, key, idle_seconds), "m", cells, chosen)
+        return AdaptingProvider(self._provider(url, key, idle_seconds), "m", states, chosen)
 
     def _provider(self, url: str, key: str, idle_seconds: float) -> Provider:
         if self.api == "messages":

@@ -17,7 +17,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.providers.servers import access_of
-from codeconvoy.workers.llm.providers.tls import trusted
+from codeconvoy.workers.llm.providers.tls import ssl_context
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.proxy.pause import Pause
@@ -106,7 +106,7 @@ class Place:
             self.directory / f"{task}.sock",
         )
         http = httpx2.AsyncClient(
-            transport=httpx2.AsyncHTTPTransport(uds=str(path), verify=trusted()),
+            transport=httpx2.AsyncHTTPTransport(uds=str(path), verify=ssl_context()),
             base_url="http://proxy",
             headers={"x-api-key": "none"},
             timeout=WAIT_SECONDS,

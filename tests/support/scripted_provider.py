@@ -92,7 +92,7 @@ class MemoryReplies:
         if self.holds.get(prompt, ("", 0.0))[0] == holder:
             self.holds[prompt] = holder, clock() + LEASE_SECONDS
 
-    async def let_go(self, prompt: str, holder: str) -> None:
+    async def release(self, prompt: str, holder: str) -> None:
         self._see()
         if self.holds.get(prompt, ("", 0.0))[0] == holder:
             del self.holds[prompt]

@@ -75,7 +75,7 @@ class ModelMetrics:
         self.shared.set(1)
         self.moved = MovedCalls(registry)
 
-    def saw(self, prompt: Prompt) -> None:
+    def count_left_out(self, prompt: Prompt) -> None:
         """Count what did not fit into a prompt."""
         self.left_out.labels("shown").inc(prompt.files_left_out)
         self.left_out.labels("mapped").inc(prompt.unmapped)

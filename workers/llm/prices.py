@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from genai_prices.types import ModelInfo, ModelPrice
 
 MODEL_PROVIDERS = frozenset(("openai", "anthropic", "gemini"))
-"""Providers whose calls cost money. What a rule set does costs none; what a program or a package's
-provider spends is not known here, and is not counted."""
+"""Providers whose calls cost money. Rule sets are free. The cost of a program, or of a provider from another
+package, is unknown and is not counted."""
 MARGIN_PERCENT = 25
 """Added to the price of a listed model that is used to estimate an unlisted one."""
 _WRITE, _WRITE_1H, _SEARCH_USD = Decimal("1.25"), Decimal(2), Decimal("0.01")
@@ -107,9 +107,9 @@ def check_prices(role: Role) -> None:
     Raises:
         BadInput: names the option.
     """
-    given = sorted(name for name in role.options if name.startswith("price_"))
-    if given and not {"price_in", "price_out"} <= role.options.keys():
-        field = f"roles.{role.name}.options.{given[0]}"
+    price_options = sorted(name for name in role.options if name.startswith("price_"))
+    if price_options and not {"price_in", "price_out"} <= role.options.keys():
+        field = f"roles.{role.name}.options.{price_options[0]}"
         raise BadInput(field, "some of the model's prices are missing", "Give price_in and price_out")
 
 
@@ -150,17 +150,19 @@ def _price_by_name(model: str) -> ListPrice | None:
     """Return the price of the vendor's model that a name contains, or of its family."""
     from genai_prices import Usage, calc_price
 
-    if (found := _VENDORS_NAME.search(model.lower())) is None:
+    if (match := _VENDORS_NAME.search(model.lower())) is None:
         return None
-    name, vendor = found[0], _VENDORS[found[1]]
+    name, vendor = match[0], _VENDORS[match[1]]
     for listed in (name, _PRICED_AS.get(_DATE_OR_WINDOW.sub("", name), name)):
         with suppress(LookupError):
             return ListPrice(calc_price(Usage(), listed, provider_id=vendor).model_price)
-    family = [one for one in _models_of(vendor) if _family(one.id) == _family(name)]
+    family = [
+        listed_model for listed_model in _models_of(vendor) if _family(listed_model.id) == _family(name)
+    ]
     if not family:
         return dearest_price(vendor, model)
-    newest = max(_version(one.id) for one in family)
-    return _dearest((one for one in family if _version(one.id) == newest), model)
+    newest = max(_version(listed_model.id) for listed_model in family)
+    return _dearest((listed_model for listed_model in family if _version(listed_model.id) == newest), model)
 
 
 def budget_price(role: Role) -> Price:
@@ -191,7 +193,9 @@ def _models_of(vendor: str) -> list["ModelInfo"]:
     from genai_prices.data_snapshot import get_snapshot
 
     listed = get_snapshot().find_provider(None, vendor, None).models
-    return [one for one in listed if (found := _VENDORS_NAME.match(one.id)) and _VENDORS[found[1]] == vendor]
+    return [
+        model for model in listed if (match := _VENDORS_NAME.match(model.id)) and _VENDORS[match[1]] == vendor
+    ]
 
 
 def _family(model: str) -> frozenset[str]:
@@ -201,5 +205,5 @@ def _family(model: str) -> frozenset[str]:
 
 def _version(model: str) -> tuple[int, ...]:
     """Return major and minor version; a date in the name is neither."""
-    found = re.search(r"(?<!\d)(\d)(?:[.-](\d\d?))?(?!\d)", model)
-    return (int(found[1]), int(found[2] or 0)) if found else ()
+    match = re.search(r"(?<!\d)(\d)(?:[.-](\d\d?))?(?!\d)", model)
+    return (int(match[1]), int(match[2] or 0)) if match else ()

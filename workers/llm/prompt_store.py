@@ -115,7 +115,7 @@ class KeptPrompt(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class KeptCall(msgspec.Struct, frozen=True, kw_only=True):
-    """One call of a task, and what came of it."""
+    """A model call of a task, and its outcome."""
 
     at: int
     """When it ended, in milliseconds since the epoch."""
@@ -166,7 +166,7 @@ class PromptStore(Protocol):
     """Stores conversations. Every method may raise Unavailable."""
 
     async def keep(self, origin: Origin, call: KeptCall, prompt: KeptPrompt, reply: str) -> bool:
-        """Keep a call with its texts; False where a text was too large and only the call is kept."""
+        """Keep a call with its texts; False if a text was too large and only the call is kept."""
         ...
 
     async def calls(self, workspace: str, task_id: str) -> tuple[KeptCall, ...]:
@@ -211,8 +211,8 @@ class RedisPrompts(PromptStore):
     @override
     async def calls(self, workspace: str, task_id: str) -> tuple[KeptCall, ...]:
         with reached():
-            found = await cast("Any", self._redis.lrange(self._key("calls", workspace, task_id), 0, -1))
-        return tuple(decoding.from_msgpack(entry, type=KeptCall) for entry in found)
+            raw_calls = await cast("Any", self._redis.lrange(self._key("calls", workspace, task_id), 0, -1))
+        return tuple(decoding.from_msgpack(entry, type=KeptCall) for entry in raw_calls)
 
     @override
     async def prompt(self, workspace: str, sha: str) -> KeptPrompt | None:
@@ -238,8 +238,8 @@ class RedisPrompts(PromptStore):
         key = self._key("transcript", workspace, task_id)
         for start in (-_RECENT_BATCHES, 0) if cursor else (0,):
             with reached():
-                found = await cast("Any", self._redis.lrange(key, start, -1))
-            batches = dict(_BATCHES.decode(zlib.decompress(raw)) for raw in found)
+                raw_batches = await cast("Any", self._redis.lrange(key, start, -1))
+            batches = dict(_BATCHES.decode(zlib.decompress(raw)) for raw in raw_batches)
             if cursor in batches:
                 break
         names = list(batches)
@@ -248,14 +248,14 @@ class RedisPrompts(PromptStore):
 
     @override
     async def forget(self, workspace: str) -> int:
-        found: list[bytes] = []
+        keys: list[bytes] = []
         with reached():
             for kind in ("text", "calls", "transcript"):
                 pattern = self._key(kind, workspace, "*")
-                found += [key async for key in self._redis.scan_iter(match=pattern, count=_FORGET_BATCH)]
-            for first in range(0, len(found), _FORGET_BATCH):
-                await self._drop(keys=[*self._accounts(), *found[first : first + _FORGET_BATCH]])
-        return len(found)
+                keys += [key async for key in self._redis.scan_iter(match=pattern, count=_FORGET_BATCH)]
+            for first in range(0, len(keys), _FORGET_BATCH):
+                await self._drop(keys=[*self._accounts(), *keys[first : first + _FORGET_BATCH]])
+        return len(keys)
 
     async def _text(self, workspace: str, sha: str, kind: type[T]) -> T | None:
         with reached():
@@ -294,7 +294,7 @@ def reply_key(text: str) -> str:
 
 
 def _packed(text: object) -> bytes | None:
-    """Compressed; None where it is too large."""
+    """Compress a text; None if it is too large."""
     plain = msgspec.msgpack.encode(text)
     packed = zlib.compress(plain, _LEVEL) if len(plain) <= MAX_PLAIN_BYTES else b""
     return packed if 0 < len(packed) <= MAX_TEXT_BYTES else None

@@ -90,7 +90,7 @@ class Receiver(Protocol):
         ...
 
     async def send(self, content: bytes) -> None:
-        """Send a part of the body. What a program that is gone would have got is dropped."""
+        """Send a part of the body. It is dropped if the caller has disconnected."""
         ...
 
     async def end(self) -> None:
@@ -219,7 +219,7 @@ class Failure(StrEnum):
     CONNECTION = "connection"
     """Refused, cut, or not reachable."""
     GARBLED = "garbled"
-    """The response is no valid reply of the server's API, or may be incomplete."""
+    """The response is not a valid reply of the server's API, or may be incomplete."""
     INTERRUPTED = "interrupted"
     """The reply began, and was not completed."""
 
@@ -249,7 +249,7 @@ class CallFailed(AgentError):
         self.status = status
         """The HTTP status; 0 where there was none."""
         self.code = code
-        """The server's own word for the error, where it has one."""
+        """The server's own error code, if it has one."""
         self.retry_after = retry_after
         """Seconds that the server asked to wait; None if it gave no time."""
         self.is_sent = is_sent
@@ -278,9 +278,9 @@ class CallFailed(AgentError):
 
 
 class ModelUnavailable(Unavailable):
-    """No call can be made now: a breaker is open, a line too long, the account over its rate.
+    """No call can be made now: a breaker is open, the queue is too long, or the account is over its rate.
 
-    The next provider is asked; where there is none the task waits, without using up an attempt.
+    The next provider is tried. If there is none, the task waits without using up an attempt.
     """
 
     def __init__(self, service: str, reason: str, remedy: str, *, retry_within: float | None = None) -> None:
@@ -302,9 +302,7 @@ class Provider(Protocol):
         """
         ...
 
-    async def close(self) -> None:
-        """Give up the connections."""
-        ...
+    async def close(self) -> None: ...
 
 
 def host_of(base_url: str) -> str:
@@ -320,13 +318,13 @@ def server_of(role: Role) -> str:
 
 def fingerprint(provider: str, request: Call) -> str:
     """Hex SHA-256 over provider, model, messages and parameters: equal for equal prompts."""
-    said: tuple[str, object] = (provider, request.forwarded and request.forwarded.identity)
+    identity: tuple[str, object] = (provider, request.forwarded and request.forwarded.identity)
     if request.forwarded is None:
         plain = replace(request, deadline_seconds=0.0, origin=None, meter=None, left_out=frozenset())
         fields = msgspec.to_builtins(replace(plain, partial=None))
         del fields["partial"]  # stored fingerprints were made without it
-        said = (provider, fields)
-    return hashlib.sha256(msgspec.json.encode(said, order="sorted")).hexdigest()
+        identity = (provider, fields)
+    return hashlib.sha256(msgspec.json.encode(identity, order="sorted")).hexdigest()
 
 
 def input_tokens(request: Call) -> int:
@@ -355,13 +353,13 @@ def reply_of(
 
     Args:
         provider: named in the usage.
-        request: what was asked.
-        text: what came back.
+        request: the call that was made.
+        text: the text of the reply.
         stop: why it ended; `FINISHED` without any text becomes `EMPTY`.
         counted: input tokens (including cached ones), cached tokens and output tokens, as the server reported
             them. Missing or impossible counts are estimated.
         request_id: the server's own, if any.
-        written: of the tokens in, what the server put into its cache.
+        written: the input tokens that the server has written to its cache.
     """
     text = whole_characters(text)
     reported = valid_tokens(*counted, written) if counted else None

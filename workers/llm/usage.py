@@ -27,7 +27,7 @@ class Tokens:
     """The tokens of one call."""
 
     into: int
-    """All of the input, with `cached` and `written` among it."""
+    """All input tokens, including `cached` and `written`."""
     cached: int
     out: int
     written: int = 0
@@ -37,7 +37,7 @@ class Tokens:
 
 @dataclass(frozen=True, slots=True)
 class InputSize:
-    """What is known of a request's input before the server has counted it."""
+    """The estimate of a request's input before the server has counted it."""
 
     counted: int = 0
     """The tokens that the server has counted in an earlier request of the conversation."""

@@ -43,7 +43,7 @@ class MovedCalls:
         """The spending of each task and round."""
 
     def expose(self, role: str) -> None:
-        """Show what nothing has been counted of yet: `increase` takes no notice of a first value."""
+        """Export the counters at zero, since Prometheus' `increase` ignores a first value."""
         self._wasted.labels(role)
 
     @contextmanager
@@ -75,5 +75,5 @@ class MovedCalls:
         self._calls.labels(role, policy).inc()
 
     def wasted(self, role: str, tokens: int) -> None:
-        """Tokens came to nothing because of a file that changed."""
+        """Count the tokens that were wasted because a file has changed."""
         self._wasted.labels(role).inc(tokens)

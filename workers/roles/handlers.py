@@ -126,7 +126,7 @@ class Handlers:
             wrap=chain.around,
             count=chain.count,
             switched=chain.switched,
-            measure=chain.metrics.saw,
+            measure=chain.metrics.count_left_out,
         )
         if role.kind is RoleKind.MERGE:
             return MergeTasks(self.files, self.records, agent)

@@ -28,11 +28,11 @@ from codeconvoy.workers.llm.safeguards.chain import (
     breaker_limits,
     concurrent_requests,
     rates_of,
-    shared_cells,
+    shared_states,
 )
 from codeconvoy.workers.llm.safeguards.concurrency import RunningRequests, limit_of
 from codeconvoy.workers.llm.safeguards.rate_limit import LineState, take_place
-from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
+from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 from codeconvoy.workers.roles.factory import open_provider
 from codeconvoy.workers.roles.start_check import check_models
 
@@ -136,7 +136,7 @@ async def _call(role: Role, credentials: Credentials) -> Finding:
     names = ("base_url", "key", "cloud", "headers", *(("api",) if role.provider == "openai" else ()))
     options = {name: role.options[name] for name in names if name in role.options}
     provider, server = open_provider(replace(role, options=options), credentials), server_of(role)
-    adapting = AdaptingProvider(provider, server, LocalCells[Dialect](time.monotonic), role.options)
+    adapting = AdaptingProvider(provider, server, LocalAtomicMap[Dialect](time.monotonic), role.options)
     request = Call(role.model, "", (Message("user", "Say yes."),), CALL_TOKENS, deadline_seconds=CALL_SECONDS)
     try:
         usage = (await adapting.call(request)).usage
@@ -169,10 +169,10 @@ async def _states(role: Role, redis: Redis, prefix: str, now: float) -> tuple[Mo
     Raises:
         Unavailable: Redis does not answer.
     """
-    breakers = shared_cells(redis, prefix, "breaker", BreakerState)
-    lines = shared_cells(redis, prefix, "line", LineState)
-    places = shared_cells(redis, prefix, "places", RunningRequests)
-    dialects = shared_cells(redis, prefix, "dialect", Dialect)
+    breakers = shared_states(redis, prefix, "breaker", BreakerState)
+    lines = shared_states(redis, prefix, "line", LineState)
+    places = shared_states(redis, prefix, "places", RunningRequests)
+    dialects = shared_states(redis, prefix, "dialect", Dialect)
     found = []
     for one in _models(role):
         name = server_of(one)

@@ -18,7 +18,7 @@ class Log:
     away: Callable[[], Exception | None] = lambda: None
     facts: list[CallBegun | CallEnded] = field(default_factory=list)
 
-    async def say(self, job_id: str, fact: CallBegun | CallEnded) -> None:
+    async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
         await asyncio.sleep(0.001)
         if (error := self.away()) is not None:
             raise error

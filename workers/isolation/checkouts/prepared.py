@@ -246,20 +246,20 @@ def copy_new(
     waiting = [(str(source), str(target))]
     while waiting:
         old, new = waiting.pop()
-        about, exists = os.lstat(old), os.path.lexists(new)
-        if not exists and shortcut(old, new, about):
+        old_status, exists = os.lstat(old), os.path.lexists(new)
+        if not exists and shortcut(old, new, old_status):
             continue
-        if stat.S_ISDIR(about.st_mode):
+        if stat.S_ISDIR(old_status.st_mode):
             if not exists:
-                os.mkdir(new, about.st_mode & 0o777 | stat.S_IRWXU)
+                os.mkdir(new, old_status.st_mode & 0o777 | stat.S_IRWXU)
                 set_owner(new, owner)
             if stat.S_ISDIR(os.lstat(new).st_mode):
                 waiting += ((f"{old}/{name}", f"{new}/{name}") for name in os.listdir(old))
-        elif not exists and stat.S_ISLNK(about.st_mode):
+        elif not exists and stat.S_ISLNK(old_status.st_mode):
             os.symlink(os.readlink(old), new)
             set_owner(new, owner)
-        elif not exists and stat.S_ISREG(about.st_mode):
+        elif not exists and stat.S_ISREG(old_status.st_mode):
             shutil.copyfile(old, new)
-            os.chmod(new, about.st_mode & 0o777)
-            os.utime(new, ns=(about.st_atime_ns, about.st_mtime_ns))
+            os.chmod(new, old_status.st_mode & 0o777)
+            os.utime(new, ns=(old_status.st_atime_ns, old_status.st_mtime_ns))
             set_owner(new, owner)

@@ -20,10 +20,10 @@ def _aws(export_command: str = "") -> Found:
         try:
             printed = json.loads(ended.stdout if ended.returncode == 0 else b"")
             keys = printed.get("Credentials", printed)
-            found = keys["AccessKeyId"], keys["SecretAccessKey"], keys.get("SessionToken")
+            values = keys["AccessKeyId"], keys["SecretAccessKey"], keys.get("SessionToken")
         except (ValueError, KeyError, AttributeError):
             sys.exit(f"awsCredentialExport has printed no credentials (status {ended.returncode})")
-        return dict(zip(("access_key", "secret_key", "token"), found, strict=True))
+        return dict(zip(("access_key", "secret_key", "token"), values, strict=True))
     import botocore.session
 
     # As in Claude Code, AWS_PROFILE overrides keys in the environment, which may be another account's.
@@ -57,10 +57,10 @@ _FINDERS: Mapping[str, Callable[..., Found]] = {"aws": _aws, "google": _google, 
 def main() -> None:
     """Print the credentials of the cloud that the first argument names, as JSON without spaces."""
     try:
-        found = _FINDERS[sys.argv[1]](*sys.argv[2:])
+        credentials = _FINDERS[sys.argv[1]](*sys.argv[2:])
     except Exception as error:  # noqa: BLE001 - the libraries share no base class, and the text is the cause
         sys.exit(f"{type(error).__name__}: {error}"[:250])
-    sys.stdout.write(json.dumps({k: v for k, v in found.items() if v}, separators=(",", ":")))
+    sys.stdout.write(json.dumps({k: v for k, v in credentials.items() if v}, separators=(",", ":")))
 
 
 if __name__ == "__main__":

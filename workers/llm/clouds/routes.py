@@ -39,14 +39,14 @@ def from_cloud(platform: Platform, target: str, body: bytes) -> tuple[str, bytes
     Project and region are dropped: the worker's settings decide about them, never an agent.
 
     Raises:
-        BadInput: it is no call of a model.
+        BadInput: the request is not a model call.
     """
     if not has_own_routes(platform):
         return target, body
     path = urlsplit(target).path
-    if (found := _PATHS[platform].fullmatch(path)) is None:
+    if (match := _PATHS[platform].fullmatch(path)) is None:
         raise BadInput(path, "the proxy does not forward it", "Only calls of models are forwarded")
-    model, action = unquote(found["model"]), found["action"]
+    model, action = unquote(match["model"]), match["action"]
     if model == _VERTEX_COUNT:
         return COUNT, body
     fields: dict[str, object] = {**_fields(body), "model": model}

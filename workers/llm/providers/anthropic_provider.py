@@ -12,11 +12,11 @@ from typing_extensions import override
 
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Provider, Reply
 from codeconvoy.workers.llm.providers.dialect import BLOCKS, STREAM, WHOLE
-from codeconvoy.workers.llm.providers.exchange import Server, server_name, taken
+from codeconvoy.workers.llm.providers.exchange import Server, server_name, supported_fields
 from codeconvoy.workers.llm.providers.replies import MessagesReader
 from codeconvoy.workers.llm.providers.server_auth import ServerAuth
 from codeconvoy.workers.llm.providers.servers import ServerAccess, key_headers
-from codeconvoy.workers.llm.providers.tls import trusted
+from codeconvoy.workers.llm.providers.tls import ssl_context
 
 API = "https://api.anthropic.com"
 
@@ -50,7 +50,7 @@ class AnthropicProvider(Provider):
         name = server_name(self.name, base_url, API)
         auth = ServerAuth(access, name, is_sdk=True)
         http = anthropic.DefaultAsyncHttpxClient(
-            verify=trusted(access.tls), auth=auth, event_hooks={"request": [auth.guard_redirect]}
+            verify=ssl_context(access.tls), auth=auth, event_hooks={"request": [auth.guard_redirect]}
         )
         self._client = anthropic.AsyncAnthropic(
             api_key=key or "none", base_url=base_url, max_retries=0, http_client=http
@@ -79,7 +79,7 @@ def messages_body(request: Call) -> dict[str, Any]:
         "max_tokens": request.max_output_tokens,
         "system": request.system if BLOCKS in request.left_out else marked,
         "messages": [{"role": m.role, "content": m.content} for m in request.messages],
-        **taken(
+        **supported_fields(
             request, output_config=None if request.json_schema is None else {"format": form}, stream=True
         ),
     }

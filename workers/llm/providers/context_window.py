@@ -2,11 +2,11 @@
 
 
 def context_window(provider: str, model: str) -> int | None:
-    """Return the tokens that a model takes; None where that is not known."""
+    """Return a model's context window in tokens; None if it is unknown."""
     from genai_prices.data_snapshot import get_snapshot  # only processes that call models need the data
 
     try:
-        _, found = get_snapshot().find_provider_model(model, None, provider, None)
+        _, listed = get_snapshot().find_provider_model(model, None, provider, None)
     except LookupError:
         return None
-    return found.context_window
+    return listed.context_window

@@ -91,12 +91,12 @@ def refusals(error: object, used: Collection[str]) -> frozenset[str]:
     """
     text, used = explained(error), FEATURES & {*used}
     named = {feature for name in _names(error) for feature in _FIELDS.get(name, (name,))} & used
-    found = named or (_first_named(text, used) if _REFUSED.search(text) else set())
+    features = named or (_first_named(text, used) if _REFUSED.search(text) else set())
     if _OF_VALUE.search(text):
-        found -= {*LIMITS}
-    if SYSTEM in found and "developer" not in text.lower():
-        found = found | {DEVELOPER}
-    return frozenset(found)
+        features -= {*LIMITS}
+    if SYSTEM in features and "developer" not in text.lower():
+        features = features | {DEVELOPER}
+    return frozenset(features)
 
 
 def is_limit_too_high(error: object) -> bool:
@@ -115,9 +115,9 @@ def _first_named(text: str, used: Collection[str]) -> set[str]:
     cut = _ALTERNATIVES.search(text)
     for part in (text[: cut.start()] if cut else text, text):
         spots = [
-            (found.start(), feature)
+            (match.start(), feature)
             for feature in used
-            if (found := re.search(_WORDS.get(feature, rf"\b{feature}\b"), part, re.IGNORECASE))
+            if (match := re.search(_WORDS.get(feature, rf"\b{feature}\b"), part, re.IGNORECASE))
         ]
         if spots:
             return {min(spots)[1]}
@@ -143,8 +143,8 @@ def _names(error: object, depth: int = 0) -> Iterator[str]:
     """Yield the fields that an error names as such."""
     match error:
         case str():
-            for found in _IN_TEXT.finditer(error):
-                yield from _field(re.findall(r"[\w-]+", found[1]))
+            for match in _IN_TEXT.finditer(error):
+                yield from _field(re.findall(r"[\w-]+", match[1]))
         case list() if depth < MAX_DEPTH:
             for item in error:
                 yield from _names(item, depth + 1)

@@ -29,9 +29,9 @@ from codeconvoy.workers.llm.provider import (
 from codeconvoy.workers.llm.providers.dialect import STREAM, WHOLE, explained, is_limit_too_high, refusals
 from codeconvoy.workers.llm.providers.finish_reasons import Finish, stop_for
 from codeconvoy.workers.llm.providers.http_errors import (
+    body_failure,
     drain,
     failure_of,
-    said_failure,
 )
 from codeconvoy.workers.llm.providers.transport import request_id_in, request_to, timeout_of
 
@@ -68,7 +68,7 @@ class ReplyReader(Protocol):
     partial: PartialReply
 
     def add(self, document: Document) -> bool:
-        """Take an event of a stream, or a whole reply; True: it was the last one."""
+        """Add an event of a stream, or a whole reply. Return True if it was the last one."""
         ...
 
 
@@ -99,14 +99,14 @@ class Server:
 
         Args:
             create: the SDK's method, `with_streaming_response`.
-            request: what is asked.
-            sent: the arguments of `create`, the same in the API's words.
+            request: the call to make.
+            sent: the arguments of `create`, which express the call in the API's terms.
             used: the features of the API that these need (see `dialect`).
-            reader: a new one.
+            reader: a new reader for the reply.
 
         Raises:
             CallFailed: there is no reply, or not a whole one. `refused` holds the features that the server
-                does not take.
+                does not support.
         """
         reader.partial = request.partial or reader.partial
         timeout = timeout_of(self.idle_seconds if STREAM in used else None)
@@ -126,12 +126,12 @@ class Server:
             raise met from (None if met is error.__cause__ else error)
 
     async def _read(self, request: Call, response: httpx2.Response, reader: ReplyReader) -> End:
-        """Read to the end of the reply. What comes, or is missing, after its finish reason doesn't matter."""
+        """Read to the end of the reply. Anything after its finish reason is ignored."""
         try:
             async for document, is_whole in documents(response.aiter_bytes()):
                 if (error := error_in(document)) is not None:
                     note_error(reader, document)
-                    raise said_failure(self.name, error, self.key)
+                    raise body_failure(self.name, error, self.key)
                 is_last = document is DONE or reader.add(document)
                 if is_whole:
                     if reader.partial == PartialReply():
@@ -184,10 +184,10 @@ class Server:
 
 
 def error_in(document: object) -> object:
-    """Return the error that a document of a reply reports; None if it is none. Servers have several forms.
+    """Return the error that a document of a reply reports, in any server's format; None if it has none.
 
     Raises:
-        TypeError: it is no document of any API.
+        TypeError: the document matches no known API.
     """
     if not isinstance(document, dict):
         raise TypeError(f"a {type(document).__name__} instead of an object")
@@ -218,8 +218,8 @@ def server_name(provider: str, base_url: str, vendors: str) -> str:
     return provider if base_url == vendors else f"{provider} ({host_of(base_url)})"
 
 
-def taken(request: Call, **fields: object) -> dict[str, Any]:
-    """Return the fields that have a value, and that the server takes."""
+def supported_fields(request: Call, **fields: object) -> dict[str, Any]:
+    """Return the fields that have a value, and that the server supports."""
     return {k: v for k, v in fields.items() if v is not None and k not in request.left_out}
 
 

@@ -54,7 +54,7 @@ RESPONSES = _table(
 
 
 def later(table: Finish, before: str, reason: object) -> str:
-    """Return the finish reason that holds after another one: what is broken is not completed by a `stop`."""
+    """Combine two successive finish reasons. A later `stop` does not override a failure."""
     if not reason or (before and table.get(_plain(str(reason))) is Stop.FINISHED):
         return before
     return str(reason)

@@ -100,7 +100,7 @@ def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> Ca
 
 def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> CallFailed:
     """Convert a connection error to a failure."""
-    is_sent = NEVER_SENT.isdisjoint(type(one).__name__ for one in (error, error.__cause__))
+    is_sent = NEVER_SENT.isdisjoint(type(raised).__name__ for raised in (error, error.__cause__))
     if is_timeout:
         reason = f"{provider}: the connection timed out, or stalled for too long"
         return CallFailed(Failure.TIMEOUT, reason, is_sent=is_sent)
@@ -126,8 +126,8 @@ def status_failure(
 ) -> CallFailed:
     """Classify a response with an error status. `key` is removed from the server's message."""
     if status < 400:
-        return said_failure(provider, body, key)
-    code, message = _said(body)
+        return body_failure(provider, body, key)
+    code, message = _code_and_message(body)
     failure = _BY_STATUS.get(status, Failure.SERVER if status >= 500 else Failure.REJECTED)
     if _is_quota(body):
         failure = Failure.QUOTA
@@ -183,15 +183,15 @@ def _is_quota(body: object) -> bool:
             isinstance(details, dict) and details.get("error_code"),
         ]
     return any(_QUOTA_CODE.fullmatch(str(code)) for code in codes) or bool(
-        _QUOTA_MESSAGE.search(_said(body)[1])
+        _QUOTA_MESSAGE.search(_code_and_message(body)[1])
     )
 
 
 def _pause_in(error: str) -> float | None:
     """Return the seconds that the text of an error asks to wait."""
-    if (found := _RETRY_DELAY.search(error)) is None:
+    if (match := _RETRY_DELAY.search(error)) is None:
         return None
-    minutes, number, unit = found.groups()
+    minutes, number, unit = match.groups()
     return 60 * int(minutes or 0) + float(number) / (1000 if unit.lower() == "ms" else 1)
 
 
@@ -200,16 +200,16 @@ def requests_at_once(message: str) -> int | None:
 
     0 if it names no number, and None if the error is another one.
     """
-    if found := _NUMBER_AT_ONCE.search(message):
-        return int(found[1])
+    if match := _NUMBER_AT_ONCE.search(message):
+        return int(match[1])
     if _ONE_AT_ONCE.search(message):
         return 1
     return 0 if _AT_ONCE.search(message) else None
 
 
-def said_failure(provider: str, body: object, key: str) -> CallFailed:
+def body_failure(provider: str, body: object, key: str) -> CallFailed:
     """Convert an error object inside a reply to a failure."""
-    code, message = _said(body)
+    code, message = _code_and_message(body)
     failure = _BY_CODE.get(code, Failure.INTERRUPTED)
     if code.isdecimal() and 400 <= int(code) < 600:  # some servers put their status there
         failure = _BY_STATUS.get(int(code), Failure.SERVER if int(code) >= 500 else Failure.REJECTED)
@@ -233,14 +233,14 @@ def _reason(provider: str, failure: Failure, code: str, message: str, key: str) 
     if failure is Failure.KEY:
         # Servers repeat part of the key in this message, so it is not repeated here.
         return f"{provider}: the key is not accepted ({code}). Check the key of this provider"
-    said = f"({code}): {message}"
-    said = said.replace(key, "[key]") if key else said
+    detail = f"({code}): {message}"
+    detail = detail.replace(key, "[key]") if key else detail
     if failure is Failure.QUOTA:
-        return f"{provider}: the account has no credit or quota left {said[:MAX_CAUSE_CHARS]}"
-    return f"{provider}: {failure.value.replace('_', ' ')} {said[:MAX_CAUSE_CHARS]}"
+        return f"{provider}: the account has no credit or quota left {detail[:MAX_CAUSE_CHARS]}"
+    return f"{provider}: {failure.value.replace('_', ' ')} {detail[:MAX_CAUSE_CHARS]}"
 
 
-def _said(body: object) -> tuple[str, str]:
+def _code_and_message(body: object) -> tuple[str, str]:
     """Code (or type) and message of an error body: OpenAI's is the inner object, Anthropic's the outer."""
     inner = body.get("error", body) if isinstance(body, dict) else body
     code = (inner.get("code") or inner.get("type") or "") if isinstance(inner, dict) else ""

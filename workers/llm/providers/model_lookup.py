@@ -7,7 +7,7 @@ from codeconvoy.workers.llm.provider import host_of
 from codeconvoy.workers.llm.providers.http_errors import status_failure
 from codeconvoy.workers.llm.providers.server_auth import ServerAuth
 from codeconvoy.workers.llm.providers.servers import ServerAccess
-from codeconvoy.workers.llm.providers.tls import trusted
+from codeconvoy.workers.llm.providers.tls import ssl_context
 from codeconvoy.workers.llm.providers.transport import json_in, request_to
 
 
@@ -17,7 +17,7 @@ async def look_up(role: Role, access: ServerAccess, seconds: float) -> None:
     The clouds have no such endpoint, so there the check ends once credentials are found.
 
     Raises:
-        CallFailed: one is not known (`KEY`, or status 404), or there is no answer.
+        CallFailed: the key (`KEY`) or the model (status 404) is unknown, or the server does not respond.
     """
     address = role.options.get("base_url")
     server = f"{role.provider} ({host_of(address)})" if address else role.provider
@@ -26,7 +26,7 @@ async def look_up(role: Role, access: ServerAccess, seconds: float) -> None:
     if access.cloud is not None:
         return
     url = f"{access.url}/models" + (f"/{role.model}" if role.model else "")
-    client = httpx2.AsyncClient(timeout=None, verify=trusted(access.tls), auth=auth)
+    client = httpx2.AsyncClient(timeout=None, verify=ssl_context(access.tls), auth=auth)
     async with request_to(server, seconds), client:
         response = await client.get(url, headers={"anthropic-version": "2023-06-01"})
     if not response.is_success:

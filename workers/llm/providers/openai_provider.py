@@ -13,11 +13,11 @@ from typing_extensions import override
 
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Message, Provider, Reply
 from codeconvoy.workers.llm.providers.dialect import DEVELOPER, LIMITS, STREAM, SYSTEM, WHOLE
-from codeconvoy.workers.llm.providers.exchange import Server, server_name, taken
+from codeconvoy.workers.llm.providers.exchange import Server, server_name, supported_fields
 from codeconvoy.workers.llm.providers.replies import Completion, Response
 from codeconvoy.workers.llm.providers.server_auth import ServerAuth
 from codeconvoy.workers.llm.providers.servers import ServerAccess, key_headers
-from codeconvoy.workers.llm.providers.tls import trusted
+from codeconvoy.workers.llm.providers.tls import ssl_context
 
 API = "https://api.openai.com/v1"
 _SCHEMA_NAME = "answer"
@@ -55,7 +55,7 @@ class OpenAIProvider(Provider):
         name = server_name(self.name, base_url, API)
         auth = ServerAuth(access, name, is_sdk=True)
         http = openai.DefaultAsyncHttpxClient(
-            verify=trusted(access.tls), auth=auth, event_hooks={"request": [auth.guard_redirect]}
+            verify=ssl_context(access.tls), auth=auth, event_hooks={"request": [auth.guard_redirect]}
         )
         self._client = openai.AsyncOpenAI(
             api_key=key or "none", base_url=base_url, max_retries=0, http_client=http
@@ -83,7 +83,7 @@ def responses_body(request: Call) -> dict[str, Any]:
         "instructions": request.system,
         "input": [{"role": m.role, "content": m.content} for m in request.messages],
         "max_output_tokens": request.max_output_tokens,
-        **taken(
+        **supported_fields(
             request,
             store=False,
             temperature=request.temperature,
@@ -101,7 +101,7 @@ def chat_body(request: Call) -> dict[str, Any]:
         "model": request.model,
         "messages": _turns(request),
         **({limit: request.max_output_tokens} if limit else {}),
-        **taken(
+        **supported_fields(
             request,
             temperature=request.temperature,
             seed=request.seed,

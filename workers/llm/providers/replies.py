@@ -155,12 +155,17 @@ class MessagesReader(ReplyReader):
         counts = self._counts
         if "input_tokens" not in counts:
             return
-        billed = [counts, *(one for one in counts.get("iterations", ()) if one.get("type") in _BILLED_APART)]
-        into, cached, written, out = (sum(one.get(name) or 0 for one in billed) for name in _COUNTS)
+        billed = [
+            counts,
+            *(part for part in counts.get("iterations", ()) if part.get("type") in _BILLED_APART),
+        ]
+        into, cached, written, out = (sum(part.get(name) or 0 for part in billed) for name in _COUNTS)
         self.partial.usage = into + cached + written, cached, out if "output_tokens" in counts else None
         self.partial.tokens_written = written
         self.partial.surcharges = Surcharges(
-            written_1h=sum(_number(one.get("cache_creation"), "ephemeral_1h_input_tokens") for one in billed),
+            written_1h=sum(
+                _number(part.get("cache_creation"), "ephemeral_1h_input_tokens") for part in billed
+            ),
             searches=_number(counts.get("server_tool_use"), "web_search_requests"),
             percent=percent_of({**counts, "service_tier": None}),  # Anthropic's priority tier is prepaid
         )

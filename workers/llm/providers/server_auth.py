@@ -85,8 +85,8 @@ class ServerAuth(httpx2.Auth):
         access, cloud = self._access, self._access.cloud
         try:
             url, body, region = self._route(request, grant)
-        except BadInput as bad:
-            raise CallFailed(Failure.REJECTED, f"{self._server}: {bad}", is_sent=False) from bad
+        except BadInput as error:
+            raise CallFailed(Failure.REJECTED, f"{self._server}: {error}", is_sent=False) from error
         headers = {
             name: value
             for name, value in request.headers.items()

@@ -18,7 +18,7 @@ from codeconvoy.workers.llm.clouds.cloud import TITLES, Cloud, Platform, cloud_o
 from codeconvoy.workers.llm.clouds.credentials import RenewedCredentials, TokenSource, check_extra
 from codeconvoy.workers.llm.clouds.routes import has_own_routes
 from codeconvoy.workers.llm.provider import Credentials, key_variable
-from codeconvoy.workers.llm.providers.tls import DEFAULT_TLS, Tls, trusted
+from codeconvoy.workers.llm.providers.tls import DEFAULT_TLS, Tls, ssl_context
 
 VERSIONS: Mapping[str, str] = {"anthropic": "/v1", "openai": "/v1", "gemini": "/v1beta"}
 """The first part of all paths, by provider."""
@@ -111,7 +111,7 @@ def access_of(role: Role, credentials: Credentials) -> ServerAccess:
     source, cloud = connection.source, cloud_of(role)
     _check_libraries(cloud, source, f"{place}.provider")
     if connection.tls.certificate:
-        trusted(connection.tls)
+        ssl_context(connection.tls)
     # The agents' own settings may name a server that takes no key.
     is_keyless = name == NO_KEY or ("base_url" in role.options and name.startswith(("$", "~")))
     needs_key = not is_keyless and ("key" in role.options or "base_url" not in role.options)
@@ -160,9 +160,9 @@ def _listed(option: str) -> list[str]:
 def _parse_headers(lines: Iterable[str], source: str) -> dict[str, str]:
     headers = {}
     for number, line in enumerate(filter(None, map(str.strip, lines)), start=1):
-        if (found := _HEADER.fullmatch(line)) is None:
+        if (match := _HEADER.fullmatch(line)) is None:
             raise BadInput(source, f"header {number} is not valid", 'Write "Name: value", in ASCII')
-        headers[found[1].lower()] = found[2]
+        headers[match[1].lower()] = match[2]
     return headers
 
 

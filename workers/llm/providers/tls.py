@@ -38,7 +38,7 @@ def tls_of(variables: Mapping[str, str], *, is_anthropic: bool) -> Tls:
 
 
 @cache
-def trusted(tls: Tls = DEFAULT_TLS) -> ssl.SSLContext:
+def ssl_context(tls: Tls = DEFAULT_TLS) -> ssl.SSLContext:
     """Return the TLS context. Loading one takes 0.1 s, so the clients of a process share it.
 
     Raises:

@@ -49,8 +49,8 @@ def _end_in(headers: Mapping[str, str], body: object, now: float) -> float | Non
             return now + int(error["resets_in_seconds"])
         if error.get("resets_at"):
             return int(error["resets_at"])
-    if found := _REGAIN.search(str(body)):
-        return datetime.fromisoformat(f"{found[1]}T{found[2] or '00:00'}").replace(tzinfo=UTC).timestamp()
+    if match := _REGAIN.search(str(body)):
+        return datetime.fromisoformat(f"{match[1]}T{match[2] or '00:00'}").replace(tzinfo=UTC).timestamp()
     return None
 
 

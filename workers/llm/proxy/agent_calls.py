@@ -86,8 +86,8 @@ class AgentCalls:
         """When each request came that the pause holds back."""
         self._models, self._origin = models, origin
         self._seconds, self._report = seconds, report
-        patience = float(models.role.options.get("wait_seconds", WAIT_SECONDS))
-        self._waits = Waits(server_of(models.role), patience)
+        wait_seconds = float(models.role.options.get("wait_seconds", WAIT_SECONDS))
+        self._waits = Waits(server_of(models.role), wait_seconds)
         self._last_output = 0
         self._ceilings: dict[str, int] = {}
         """The output limits for the models whose server has refused `MAX_OUTPUT_TOKENS`."""
@@ -300,7 +300,7 @@ class AgentCalls:
             has_cache = bool(reply.usage.tokens_cached or reply.tokens_written) and not reply.recorded
             counted = CountedRequest.of(parts, reply.usage.tokens_in, (asked_at + CACHE_SECONDS) * has_cache)
             self._conversation.add(counted)
-            if name := _cell(model, parts):
+            if name := _conversation_key(model, parts):
                 await self._models.counts.change(name, lambda _state, _now: (counted, None))
         return reply
 
@@ -317,7 +317,7 @@ class AgentCalls:
         if asked.is_free:
             return 0, new
         # The conversation may come from another worker. By its bytes it would seem four times as large.
-        name = _cell(model, parts) if name_of(new) == name_of(parts) else ""
+        name = _conversation_key(model, parts) if name_of(new) == name_of(parts) else ""
         if name and (earlier := await self._models.counts.look(name)):
             self._conversation.add(earlier)
             bound = self._conversation.compare(parts)[0]
@@ -328,8 +328,8 @@ class AgentCalls:
         return bound * (2 if _COMPACTS.search(asked.body) else 1), new
 
 
-def _cell(model: str, parts: Sequence[RequestPart]) -> str:
-    """Return under which name the size of a conversation is shared; empty if it has just begun."""
+def _conversation_key(model: str, parts: Sequence[RequestPart]) -> str:
+    """Return the key under which the size of a conversation is shared; empty if it has just begun."""
     name = name_of(parts)
     return name and f"{model}:{name}"
 

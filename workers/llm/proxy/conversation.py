@@ -23,7 +23,7 @@ from codeconvoy.workers.llm.usage import InputSize
 REMEMBERED = 16
 """Requests that are compared with: the main conversation, and those of agents that it has started."""
 COUNTS = "counted"
-"""The name of the shared cells that hold a `CountedRequest`."""
+"""The name of the shared map of `CountedRequest`s."""
 PICTURE_TOKENS = 16_000
 """Servers scale larger pictures down. Anthropic's models count at most 4,784."""
 PAGE_TOKENS = 8_000
@@ -47,7 +47,7 @@ class RequestPart:
     content: bytes
     """The part as JSON, without ids and cache markers."""
     message: Message | None
-    """The part as a readable message; None if it is no message."""
+    """The part as a readable message; None if it is not a message."""
     most_tokens: int
     """A token is at least one byte, except in attachments."""
 
@@ -101,7 +101,6 @@ class Conversation:
         return min(compared, key=lambda pair: _bound(pair[1]))
 
     def add(self, request: CountedRequest) -> None:
-        """Remember a request."""
         self._counted.append(request)
 
 
@@ -118,10 +117,10 @@ def _new_parts(parts: Sequence[RequestPart], known: CountedRequest) -> list[Requ
 def parts_of(document: Mapping[str, Any]) -> Sequence[RequestPart]:
     """Split the body of a request into its parts."""
     return [
-        *(_part(each, "system") for name in _SYSTEM for each in _listed(document.get(name))),
-        *(_part(each, None) for each in _listed(document.get("tools"))),
+        *(_part(item, "system") for name in _SYSTEM for item in _listed(document.get(name))),
+        *(_part(item, None) for item in _listed(document.get("tools"))),
         *(_part(document[name], None) for name in _FORMATS if name in document),
-        *(_part(each, "user") for name in _ITEMS for each in _listed(document.get(name))),
+        *(_part(item, "user") for name in _ITEMS for item in _listed(document.get(name))),
     ]
 
 
@@ -132,12 +131,10 @@ def name_of(parts: Sequence[RequestPart]) -> str:
 
 
 def system_of(parts: Sequence[RequestPart]) -> str:
-    """Return the instructions among some parts."""
     return "\n\n".join(p.message.content for p in parts if p.message and p.message.role == "system")
 
 
 def messages_of(parts: Sequence[RequestPart]) -> tuple[Message, ...]:
-    """Return the messages among some parts."""
     return tuple(p.message for p in parts if p.message and p.message.role != "system")
 
 
@@ -150,11 +147,11 @@ def _listed(value: object) -> Sequence[object]:
 
 
 def _part(content: object, role: str | None) -> RequestPart:
-    """`role` is that of a message that names none; None: it is no message."""
+    """Build a part. `role` is the default for a message without one; None if it is not a message."""
     plain = msgspec.json.encode(_without_marks(_without_id(content)), order="sorted")
     message = None
     if role is not None:
-        message = Message(_role(content) or role, "\n".join(_said(content)))
+        message = Message(_role(content) or role, "\n".join(_texts_in(content)))
     most = len(plain) + MESSAGE_TOKENS + (_attachment_correction(content) if message else 0)
     return RequestPart(sha256(plain).digest(), plain, message, most)
 
@@ -186,18 +183,18 @@ def _without_marks(content: object) -> object:
                 if name != "cache_control"
             }
         case list():
-            return [_without_marks(each) for each in content]
+            return [_without_marks(item) for item in content]
     return content
 
 
-def _said(content: object) -> Iterator[str]:
+def _texts_in(content: object) -> Iterator[str]:
     """Yield the texts of a message, with the calls of tools and their results."""
     match content:
         case str():
             yield content
         case list():
-            for each in content:
-                yield from _said(each)
+            for item in content:
+                yield from _texts_in(item)
         case {"text": str(text)}:
             yield text
         case (
@@ -207,10 +204,10 @@ def _said(content: object) -> Iterator[str]:
         ):
             yield f"[{name}] {given if isinstance(given, str) else msgspec.json.encode(given).decode()}"
         case {"function": dict(function)}:
-            yield from _said(function)
+            yield from _texts_in(function)
         case dict():
             for name in _TEXTS:
-                yield from _said(content.get(name))
+                yield from _texts_in(content.get(name))
 
 
 def _attachment_correction(content: object) -> int:

@@ -76,8 +76,8 @@ class ProxyRequest:
         fields = (
             config if isinstance(config, dict) and GEMINI_LIMIT in self.endpoint.limits else self.document
         )
-        given = {name: fields.get(name) for name in self.endpoint.limits}
-        return {name: number for name, number in given.items() if isinstance(number, int) and number > 0}
+        values = {name: fields.get(name) for name in self.endpoint.limits}
+        return {name: number for name, number in values.items() if isinstance(number, int) and number > 0}
 
     @property
     def is_free(self) -> bool:
@@ -115,7 +115,9 @@ def read_request(api: str, method: str, path: str, headers: Mapping[str, str], b
     if endpoint is None:
         known = ", ".join(sorted({version + route for _, route in ENDPOINTS[api]}))
         raise BadInput(f"{method} {url.path}", "the proxy does not forward it", f"Use one of {known}")
-    query = "&".join(one for one in url.query.split("&") if one and not one.startswith("key="))
+    query = "&".join(
+        parameter for parameter in url.query.split("&") if parameter and not parameter.startswith("key=")
+    )
     target = below + (f"?{query}" if query else "")
     if method == "GET":
         return ProxyRequest(endpoint, method, target, headers, b"", {})
@@ -143,6 +145,6 @@ def _endpoint(api: str, method: str, path: str) -> Endpoint | None:
     route = path.rstrip("/")
     if method == "GET" and _MODEL.fullmatch(path):
         route = "/models"
-    elif found := _MODEL_ACTION.fullmatch(path):
-        route = f"/models{found['action']}"
+    elif match := _MODEL_ACTION.fullmatch(path):
+        route = f"/models{match['action']}"
     return ENDPOINTS[api].get((method, route))

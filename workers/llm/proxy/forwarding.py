@@ -33,10 +33,10 @@ from codeconvoy.workers.llm.providers.exchange import (
     note_refusals,
 )
 from codeconvoy.workers.llm.providers.finish_reasons import stop_for
-from codeconvoy.workers.llm.providers.http_errors import said_failure, status_failure
+from codeconvoy.workers.llm.providers.http_errors import body_failure, status_failure
 from codeconvoy.workers.llm.providers.server_auth import ServerAuth
 from codeconvoy.workers.llm.providers.servers import ServerAccess
-from codeconvoy.workers.llm.providers.tls import trusted
+from codeconvoy.workers.llm.providers.tls import ssl_context
 from codeconvoy.workers.llm.providers.transport import (
     json_in,
     malformed,
@@ -109,7 +109,7 @@ class ForwardingProvider(Provider):
         self._redact = redact
         # A redirect could lead the key to another host.
         self._client = httpx2.AsyncClient(
-            follow_redirects=False, verify=trusted(access.tls), auth=ServerAuth(access, server)
+            follow_redirects=False, verify=ssl_context(access.tls), auth=ServerAuth(access, server)
         )
 
     @override
@@ -183,7 +183,7 @@ class ForwardingProvider(Provider):
             received.is_complete = True
         elif (error := error_in(document)) is not None:
             note_error(reader, document)
-            failed = said_failure(self._server, error, self._key)
+            failed = body_failure(self._server, error, self._key)
             if not received.body:
                 raise failed
             received.failed = failed

@@ -38,7 +38,7 @@ addresses."""
 
 
 class Identities:
-    """Names the requests of one agent. What they repeat is looked at once."""
+    """Computes the identity of each request of an agent. Repeated parts are processed only once."""
 
     def __init__(self) -> None:
         self._known: dict[bytes, bytes] = {}
@@ -53,12 +53,12 @@ class Identities:
             parts: those of the body.
         """
         fields = {name: v for name, v in document.items() if name not in _UNREAD | PART_FIELDS}
-        found = sha256(msgspec.json.encode((target, fields), order="sorted"))
+        hashed = sha256(msgspec.json.encode((target, fields), order="sorted"))
         for part in parts:
             if part.digest not in self._known:
                 self._known[part.digest] = sha256(without_noise(part.content.decode()).encode()).digest()
-            found.update(self._known[part.digest])
-        return found.hexdigest()
+            hashed.update(self._known[part.digest])
+        return hashed.hexdigest()
 
 
 def without_noise(text: str) -> str:

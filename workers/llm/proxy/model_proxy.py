@@ -85,7 +85,6 @@ class ModelProxy:
         await self._models.check_usage_limits()
 
     async def close(self) -> None:
-        """Close the connections to the server."""
         await self._models.close()
 
 

@@ -32,7 +32,7 @@ class Models:
         self._chain, self.has_internet = chain, has_internet
         self.platform = access.cloud.platform if access.cloud else None
         self.budgets = chain.budgets()
-        self.counts = chain.cells(COUNTS, CountedRequest, KEEP_COUNTS_SECONDS)
+        self.counts = chain.states(COUNTS, CountedRequest, KEEP_COUNTS_SECONDS)
         """The last request of each conversation, for the worker that continues it."""
         self.usage_limits = chain.usage_limits()
         idle = float(options.get("idle_seconds", IDLE_SECONDS))
@@ -88,7 +88,6 @@ class Models:
         return listed if price is not None and not price.assumption else own
 
     async def close(self) -> None:
-        """Close the connections to the server."""
         for provider in self._providers.values():
             await provider.close()
         await self._forwarding.close()

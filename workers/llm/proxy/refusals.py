@@ -35,11 +35,11 @@ def is_final(error: AgentError) -> bool:
 
 
 def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> ErrorAnswer:
-    """Return what an agent gets if there is no reply.
+    """Return the error response for an agent whose call has failed.
 
     Args:
         api: the provider whose API it uses.
-        error: why there is none.
+        error: the cause of the failure.
         redact: removes secrets.
     """
     # An agent that must pause ends, too: its task continues the conversation later.

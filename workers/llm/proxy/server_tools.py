@@ -31,9 +31,9 @@ def without_search(holder: Mapping[str, Any]) -> dict[str, Any]:
     for name in ("tools", "input"):
         if isinstance(items := holder.get(name), list):
             kept[name] = [
-                without_search(one) if isinstance(one, dict) else one
-                for one in items
-                if not (isinstance(one, dict) and one.get("type") == "web_search")
+                without_search(item) if isinstance(item, dict) else item
+                for item in items
+                if not (isinstance(item, dict) and item.get("type") == "web_search")
             ]
     return kept
 
@@ -62,4 +62,4 @@ def _runs_in_client(tool: Mapping[str, Any]) -> bool:
 
 
 def _objects(value: object) -> list[dict[str, Any]]:
-    return [one for one in (value if isinstance(value, list) else [value]) if isinstance(one, dict)]
+    return [item for item in (value if isinstance(value, list) else [value]) if isinstance(item, dict)]

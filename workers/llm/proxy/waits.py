@@ -31,10 +31,10 @@ class Waits:
     @property
     def cause(self) -> str:
         """Why the agent waits; empty if it does not."""
-        if self._last is not None and not any(one.has_begun for one in self._receivers):
+        if self._last is not None and not any(receiver.has_begun for receiver in self._receivers):
             last = self._last
             return last.reason if isinstance(last, CallFailed) else f"{last.service}: {last.reason}"
-        silent = min((time.monotonic() - one.silent_since for one in self._receivers), default=0.0)
+        silent = min((time.monotonic() - receiver.silent_since for receiver in self._receivers), default=0.0)
         return f"{self._server} has sent nothing for {silent:.0f} s" if silent > SILENT_SECONDS else ""
 
     async def call(self, provider: Provider, call: Call, receiver: HttpReceiver) -> Reply:

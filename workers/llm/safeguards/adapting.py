@@ -1,4 +1,4 @@
-"""Adapts requests to their server. What it refused of its API is kept in a cell, for the whole fleet."""
+"""Adapts requests to their server. The fleet shares a list of the API features that each has refused."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -7,7 +7,7 @@ from typing_extensions import override
 
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply
 from codeconvoy.workers.llm.providers.dialect import Dialect, adapted, by_options
-from codeconvoy.workers.llm.safeguards.shared_state import Cells
+from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 
 MOST_REFUSALS = 8
 """Limit on the refused requests in one call. A refused request costs nothing."""
@@ -17,23 +17,23 @@ class AdaptingProvider(Provider):
     """A provider that sends a request again without what its server refused of it."""
 
     def __init__(
-        self, provider: Provider, name: str, cells: Cells[Dialect], options: Mapping[str, str]
+        self, provider: Provider, name: str, states: AtomicMap[Dialect], options: Mapping[str, str]
     ) -> None:
-        """Nothing is sent yet.
+        """Wrap a provider.
 
         Args:
             provider: makes one request for each call.
-            name: the cell's: one for each provider, server and model.
-            cells: what the servers refused.
-            options: the role's, which decide about some features.
+            name: the key in `states`, one for each provider, server and model.
+            states: the features that each server has refused.
+            options: the role's options, which switch some features on or off.
         """
         self.name = provider.name
-        self._provider, self._cell, self._cells = provider, name, cells
+        self._provider, self._key, self._states = provider, name, states
         self._left_out, self._decided = by_options(options)
 
     @override
     async def call(self, request: Call) -> Reply:
-        refused = frozenset((await self._cells.look(self._cell) or Dialect()).refused)
+        refused = frozenset((await self._states.look(self._key) or Dialect()).refused)
         for tries_left in reversed(range(MOST_REFUSALS)):
             left_out = self._left_out | (refused - self._decided)
             try:
@@ -52,7 +52,7 @@ class AdaptingProvider(Provider):
             after = adapted(frozenset((state or Dialect()).refused), refused)
             return Dialect(tuple(sorted(after))), after
 
-        return await self._cells.change(self._cell, change)
+        return await self._states.change(self._key, change)
 
     @override
     async def close(self) -> None:

@@ -26,7 +26,7 @@ from codeconvoy.workers.llm.provider import (
     Reply,
 )
 from codeconvoy.workers.llm.safeguards.recent_requests import RecentRequests
-from codeconvoy.workers.llm.safeguards.shared_state import Cells
+from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 
 FAILURES = 3
@@ -44,7 +44,7 @@ class Circuit(StrEnum):
 
 
 class BreakerState(msgspec.Struct, frozen=True, array_like=True):
-    """A breaker. Times are seconds of the cell's clock."""
+    """The state of a circuit breaker. Times are in seconds on the shared clock."""
 
     failures: int = 0
     """Number of consecutive failures."""
@@ -111,7 +111,7 @@ def admit(
             return msgspec.structs.replace(state, probe_until=now + min(deadline, PROBE_SECONDS)), 0.0
 
 
-def noted(
+def after_call(
     state: BreakerState | None,
     now: float,
     limits: BreakerLimits,
@@ -133,7 +133,7 @@ def noted(
     return BreakerState(failures, cause=cause, recent=recent), None
 
 
-def given_back(state: BreakerState | None, began: float) -> BreakerState:
+def after_cancel(state: BreakerState | None, began: float) -> BreakerState:
     """Return the state after a call that started at `began` was cancelled."""
     state = state or BreakerState()
     return state if _is_late(state, began) else msgspec.structs.replace(state, probe_until=0.0)
@@ -177,13 +177,13 @@ class BreakingProvider(Provider):
         self,
         provider: Provider,
         name: str,
-        cells: Cells[BreakerState],
+        states: AtomicMap[BreakerState],
         limits: BreakerLimits,
         redact: Redactor = PATTERN_REDACTOR,
     ) -> None:
-        """`name` is the cell's: one for each provider, server and model."""
+        """`name` is the key in `states`, one for each provider, server and model."""
         self.name = provider.name
-        self._provider, self._cell, self._cells, self._limits = provider, name, cells, limits
+        self._provider, self._key, self._states, self._limits = provider, name, states, limits
         self._redact = redact
 
     @override
@@ -193,11 +193,11 @@ class BreakingProvider(Provider):
             CircuitOpen: no call was made.
             CallFailed: the call failed.
         """
-        wait, began, state = await self._cells.change(
-            self._cell, lambda state, now: self._admitted(state, now, request.deadline_seconds)
+        wait, began, state = await self._states.change(
+            self._key, lambda state, now: self._admitted(state, now, request.deadline_seconds)
         )
         if wait > 0:
-            raise CircuitOpen(self._cell, wait, state)
+            raise CircuitOpen(self._key, wait, state)
         if state.opened_at is not None and request.forwarded is not None:
             receiver = _ProbeReceiver(request.forwarded.receiver, partial(self._note, began, None))
             request = replace(request, forwarded=replace(request.forwarded, receiver=receiver))
@@ -208,7 +208,7 @@ class BreakingProvider(Provider):
             raise
         except (asyncio.CancelledError, Unavailable):
             # Nobody learnt anything: another call may be the probe.
-            await self._cells.change(self._cell, lambda state, now: (given_back(state, began), None))
+            await self._states.change(self._key, lambda state, now: (after_cancel(state, began), None))
             raise
         await self._note(began, None)
         return reply
@@ -222,9 +222,11 @@ class BreakingProvider(Provider):
     async def _note(self, began: float, failed: CallFailed | None) -> None:
         of_service = failed is not None and failed.failure in _SERVICE
         cause = self._redact(failed.cause)[:MAX_CAUSE_CHARS] if failed else ""
-        await self._cells.change(
-            self._cell,
-            lambda state, now: noted(state, now, self._limits, failed=of_service, began=began, cause=cause),
+        await self._states.change(
+            self._key,
+            lambda state, now: after_call(
+                state, now, self._limits, failed=of_service, began=began, cause=cause
+            ),
         )
 
     @override

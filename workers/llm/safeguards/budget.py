@@ -1,12 +1,12 @@
 """Holds the worst cost of a model call against its job's budget, and settles it afterwards.
 
-Outside of the retries, once a call: the worst case of all its attempts is held. If the budget has less, the
-call gets a lower output limit and fewer attempts (see `worst_case`). Inside of the retries, before the
-first request is sent: the call is written to the log, and the hold looked at once more. Afterwards: the
-hold is settled with what the attempts cost, and that is written too. An attempt whose outcome is not
-known is estimated (see `estimate`). While a call runs, that estimate is written, in case its worker dies.
+Outside the retries, once per call, the worst case of all its attempts is held. If the budget has less, the
+call gets a lower output limit and fewer attempts (see `worst_case`). Before the first request is sent, the
+call is written to the log and the hold is confirmed. Afterwards the hold is settled at the actual cost, which
+is logged too. An attempt with an unknown outcome is estimated (see `estimate`). While a call runs, that
+estimate is logged in case its worker dies.
 
-There is no budget of a process's own: without Redis or the log the task waits.
+A budget has no local fallback: if Redis or the log is unavailable, the task waits.
 """
 
 import asyncio
@@ -55,7 +55,7 @@ from codeconvoy.workers.llm.safeguards.budget_state import (
 )
 from codeconvoy.workers.llm.safeguards.estimate import ReplySize, estimated_tokens, reported_tokens
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
-from codeconvoy.workers.llm.safeguards.shared_state import Cells
+from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 from codeconvoy.workers.llm.safeguards.worst_case import (
     cost_of,
     covers,
@@ -87,7 +87,7 @@ logger = logging.getLogger(__name__)
 class BudgetLog(Protocol):
     """The job's log, as far as budgets are concerned. Every call may raise Unavailable or BusError."""
 
-    async def say(self, job_id: str, fact: CallBegun | CallEnded) -> None:
+    async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
         """Write a fact; when this returns it is on the log."""
         ...
 
@@ -100,7 +100,7 @@ class _NoLog(BudgetLog):
     """The log of a process that has none: nothing is admitted there."""
 
     @override
-    async def say(self, job_id: str, fact: CallBegun | CallEnded) -> None:
+    async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
         raise _unknown()
 
     @override
@@ -130,8 +130,8 @@ class Held:
 class Budgets:
     """The budgets of all jobs, for one process."""
 
-    def __init__(self, cells: Cells[BudgetState], log: BudgetLog, metrics: ModelMetrics) -> None:
-        self._cells, self._log, self._metrics = cells, log, metrics
+    def __init__(self, states: AtomicMap[BudgetState], log: BudgetLog, metrics: ModelMetrics) -> None:
+        self._states, self._log, self._metrics = states, log, metrics
 
     async def hold(self, origin: Origin, worst: Amounts, need: Need | None = None) -> Held:
         """Hold what a call may cost, or as much of it as the budget can spare.
@@ -169,10 +169,10 @@ class Budgets:
             return after, (admission, after, spent)
 
         try:
-            return await self._cells.change(origin.job_id, change)
+            return await self._states.change(origin.job_id, change)
         except asyncio.CancelledError:
             # Redis may have done it all the same.
-            await self.end(Held(origin, call_id, "", worst), Amounts(), is_told=False)
+            await self.end(Held(origin, call_id, "", worst), Amounts(), is_logged=False)
             raise
 
     async def begin(self, held: Held, estimate: Amounts | None = None) -> None:
@@ -183,42 +183,42 @@ class Budgets:
         """
         origin = held.origin
         try:
-            await self._log.say(origin.job_id, held.as_fact(estimate))
+            await self._log.write(origin.job_id, held.as_fact(estimate))
         except BusError as error:
             raise Unavailable("Kafka", str(error), "See `convoy doctor`") from error
-        if not await self._cells.change(
+        if not await self._states.change(
             origin.job_id, lambda state, now: confirm(state, now, held.call_id, held.epoch, estimate)
         ):
             raise _unknown()
 
-    async def renew(self, held: Held, estimate: Amounts, *, is_told: bool) -> None:
+    async def renew(self, held: Held, estimate: Amounts, *, is_logged: bool) -> None:
         """Keep a hold for one more lease, and store the estimate: also on the log, if the call is there."""
         job_id = held.origin.job_id
         with suppress(Unavailable, BusError):  # the last estimate stays
-            await self._cells.change(job_id, lambda state, now: renew(state, now, held.call_id, estimate))
-        if is_told:
+            await self._states.change(job_id, lambda state, now: renew(state, now, held.call_id, estimate))
+        if is_logged:
             with suppress(Unavailable, BusError):
-                await self._log.say(job_id, held.as_fact(estimate))
+                await self._log.write(job_id, held.as_fact(estimate))
 
     async def end(
-        self, held: Held, spent: Amounts, *, is_told: bool, assumed: tuple[Assumed, ...] = ()
+        self, held: Held, spent: Amounts, *, is_logged: bool, assumed: tuple[Assumed, ...] = ()
     ) -> None:
-        """Settle what is held for a call. The log first (where the call `is_told` there): who reads it
-        after the cell was lost finds it. What can't be settled counts at its last estimate."""
+        """Settle the hold of a call. If the call `is_logged`, the log is written first, so that a rebuilt
+        state includes the cost. A call that can't be settled counts at its last estimate."""
         job_id = held.origin.job_id
         try:
-            if is_told:
-                await self._log.say(job_id, CallEnded(call_id=held.call_id, spent=spent, assumed=assumed))
-            await self._cells.change(job_id, lambda state, now: settle(state, now, held.call_id, spent))
-        except (Unavailable, BusError) as away:
+            if is_logged:
+                await self._log.write(job_id, CallEnded(call_id=held.call_id, spent=spent, assumed=assumed))
+            await self._states.change(job_id, lambda state, now: settle(state, now, held.call_id, spent))
+        except (Unavailable, BusError) as error:
             self._metrics.budget.labels("unsettled").inc()
-            logger.warning("a call counts at its estimate, since its cost can't be written: %s", away)
+            logger.warning("a call counts at its estimate, since its cost can't be written: %s", error)
 
     async def check(self, origin: Origin) -> None:
         """Raise `OverBudget` if a job's budget has nothing left. Nothing stays held."""
         if has_cap(origin.budget):
             held = await self.hold(origin, Amounts(), Need(Amounts(), _ANYTHING))
-            await self.end(held, Amounts(), is_told=False)
+            await self.end(held, Amounts(), is_logged=False)
 
     async def book(self, origin: Origin, spent: Amounts, assumption: str = "") -> None:
         """Add a cost that was not held beforehand, even if it exceeds the budget.
@@ -233,11 +233,11 @@ class Budgets:
             await self.begin(held)
         finally:
             assumed = (Assumed(nano_usd=spent.nano_usd, reason=assumption),) if assumption else ()
-            await self.end(held, spent, is_told=True, assumed=assumed)
+            await self.end(held, spent, is_logged=True, assumed=assumed)
 
     async def _read(self, job_id: str) -> None:
         """Read a lost budget from the log, unless another call is reading it."""
-        epoch, change = uuid.uuid4().hex, self._cells.change
+        epoch, change = uuid.uuid4().hex, self._states.change
         if not await change(job_id, lambda s, now: begin_reading(s, now, epoch, READING_SECONDS)):
             return
         ledger = None
@@ -283,7 +283,7 @@ class BudgetMeter(Meter):
         self._budgets, self._held, self._attempt = budgets, held, attempt
         self.assumed: tuple[Assumed, ...] = ()
         self.spent = Amounts()
-        self.is_told = False
+        self.is_logged = False
         """Something of this call may be on the log."""
         self._has_begun = False
         self._running: Callable[[float], Amounts] | None = None
@@ -296,9 +296,9 @@ class BudgetMeter(Meter):
             raise Unavailable("budget", reason, "The task is retried", retry_within=WAIT_SECONDS)
         self._running = estimate
         if self._has_begun:
-            await self._budgets.renew(self._held, self._estimate(), is_told=True)
+            await self._budgets.renew(self._held, self._estimate(), is_logged=True)
         else:
-            self.is_told = True
+            self.is_logged = True
             await self._budgets.begin(self._held, self._estimate())
             self._has_begun = True
 
@@ -306,14 +306,14 @@ class BudgetMeter(Meter):
         """Renew the hold until this is cancelled."""
         while True:
             await asyncio.sleep(RENEW_SECONDS)
-            await self._budgets.renew(self._held, self._estimate(), is_told=self._has_begun)
+            await self._budgets.renew(self._held, self._estimate(), is_logged=self._has_begun)
 
     def _estimate(self) -> Amounts:
         """Return the cost of the call if its worker dies before the next renewal."""
         return self._with(self._running(RENEW_SECONDS)) if self._running else self.spent
 
     def _with(self, more: Amounts) -> Amounts:
-        # A process that is slow to hear of a deadline has not called for longer.
+        # A process that notices its deadline late has not made a longer call.
         both = self.spent + more
         return msgspec.structs.replace(both, ms=min(both.ms, self._held.worst.ms))
 
@@ -360,7 +360,7 @@ class BudgetedProvider(Provider):
             reply = await self._provider.call(replace(paid, meter=meter))
         finally:
             renewing.cancel()
-            await self._budgets.end(held, meter.spent, is_told=meter.is_told, assumed=meter.assumed)
+            await self._budgets.end(held, meter.spent, is_logged=meter.is_logged, assumed=meter.assumed)
             await asyncio.wait([renewing])
         if request.forwarded is not None or paid.max_output_tokens == request.max_output_tokens:
             return reply

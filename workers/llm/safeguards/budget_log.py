@@ -34,7 +34,7 @@ class JobBudgetLog(BudgetLog):
         self._ends: LogEnds | None = None
 
     @override
-    async def say(self, job_id: str, fact: CallBegun | CallEnded) -> None:
+    async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
         if self._producer is None:
             self._producer = self._bus.producer(self._source)
         repetition = (str(fact.estimate.ms),) if isinstance(fact, CallBegun) and fact.estimate else ()

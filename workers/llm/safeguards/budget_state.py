@@ -4,17 +4,17 @@
     spent + held by others + my need > cap    I wait until those are settled; if alone, I get the rest
     else                                      my need is held and a share of the rest, up to my worst case
 
-Of a budget's seconds a call holds no more than are left, and must end within them: else one call could
-need the whole budget, for its deadline is mostly that of its task.
+A call holds at most the seconds that are left of the budget, and must end within them. Otherwise one call
+could need the whole budget, since its deadline is usually that of its task.
 
 A hold is a lease, which its worker renews with an estimate of the cost so far. If the lease ends, the worker
 has died, and its connection with it: the estimate counts as spent, and the rest is free again. A worker that
 was only slow can still renew or settle its hold.
 
-The cell may be lost at any moment. Then nothing is admitted until one of the fleet has read the job's
-log: it puts a mark into the cell first and the state in the place of its own mark later, so that a state
-that was read before the cell was lost once more never comes back. A call is on the log before it is
-made, and made only if the state that admitted it is still there then: a later state has it from the log.
+Redis may lose the state at any moment. Nothing is then admitted until a worker has rebuilt it from the job's
+log. That worker first stores a mark, and later replaces only its own mark, so that a state read before a
+second loss is never stored. A call is logged before it is made, and is made only if the state that admitted
+it still exists. A later state reads the call from the log.
 """
 
 from collections.abc import Mapping
@@ -44,9 +44,9 @@ class Hold(msgspec.Struct, frozen=True, array_like=True):
 
     worst: Amounts
     until: float
-    """Seconds of the cell's clock."""
+    """A time in seconds on the shared clock."""
     estimate: Amounts | None = None
-    """What the call counts as after `until`; None: its worst case."""
+    """The cost that is assumed after `until`; None means the worst case."""
 
 
 class BudgetState(msgspec.Struct, frozen=True, array_like=True):
@@ -103,7 +103,7 @@ def reserve(
     spent = total(state.spent, lost)
     taken = total(spent, running)
     need, admission = need or Need(worst, worst), Admission.HELD
-    usual, least = (shortened(one, spent, budget) for one in (need.usual, need.least))
+    usual, least = (shortened(amounts, spent, budget) for amounts in (need.usual, need.least))
     if exceeds(spent + least, budget):
         admission = Admission.REFUSED
     elif running and exceeds(taken + usual, budget):

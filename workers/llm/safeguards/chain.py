@@ -66,11 +66,11 @@ from codeconvoy.workers.llm.safeguards.recorded_replies import (
 from codeconvoy.workers.llm.safeguards.redacting import RedactingProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import (
-    Cells,
-    FallbackCells,
-    LocalCells,
-    RedisCells,
-    RunCells,
+    AtomicMap,
+    FallbackAtomicMap,
+    LocalAtomicMap,
+    RedisAtomicMap,
+    VolatileAtomicMap,
 )
 from codeconvoy.workers.llm.safeguards.traced import TracedProvider, WatchedProvider
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
@@ -80,10 +80,10 @@ KEEP_SECONDS = 3_600
 """Time for which an unused breaker or rate limiter is kept."""
 
 KEEP_DIALECT_SECONDS = 86_400
-"""Likewise what a server refused: it may be a newer one by then."""
+"""Time for which a server's refused features are remembered. It may have been upgraded since."""
 
 KEEP_BUDGET_SECONDS = 86_400
-"""Likewise a budget, which is then read from the log again."""
+"""Time for which an unused budget is kept. Afterwards it is rebuilt from the log."""
 
 WATCH_SECONDS = 5.0
 """Interval between reads of the breakers."""
@@ -99,7 +99,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Switch:
-    """One provider could not do a task, and the next one is asked."""
+    """A failover from one provider to the next."""
 
     name: str
     following: str
@@ -167,9 +167,11 @@ class Chain:
     now: Callable[[], int] = lambda: time.time_ns() // 1_000_000
     """Milliseconds since the epoch."""
     _is_shared: bool = field(default=True, init=False)
-    _said: set[tuple[str, str]] = field(default_factory=set, init=False)
+    _logged: set[tuple[str, str]] = field(default_factory=set, init=False)
     """Configuration failures that were already logged, by provider."""
-    _breakers: dict[str, tuple[Cells[BreakerState], BreakerLimits]] = field(default_factory=dict, init=False)
+    _breakers: dict[str, tuple[AtomicMap[BreakerState], BreakerLimits]] = field(
+        default_factory=dict, init=False
+    )
 
     def around(self, role: Role, provider: Provider, attempts: int = ATTEMPTS) -> Provider:
         """Wrap a role's provider in all safeguards. `attempts` limits the requests of one call."""
@@ -180,14 +182,14 @@ class Chain:
         traced = TracedProvider(redacting, role.options.get("base_url", ""), self.tracing)
         counted = CountedProvider(traced, role.name, role.model, self.metrics)
         metered = MeteredProvider(counted, role, price, self.metrics, self.clock)
-        dialects = self.cells("dialect", Dialect, KEEP_DIALECT_SECONDS)
+        dialects = self.states("dialect", Dialect, KEEP_DIALECT_SECONDS)
         adapting = AdaptingProvider(metered, server, dialects, role.options)
-        places, most = self.cells("places", RunningRequests), concurrent_requests(role)
+        places, most = self.states("places", RunningRequests), concurrent_requests(role)
         concurrent = ConcurrentProvider(adapting, server, places, most)
         limited = LimitedProvider(
-            concurrent, server, self.cells("line", LineState), rates, self._waited(role.model)
+            concurrent, server, self.states("line", LineState), rates, self._waited(role.model)
         )
-        breakers = self.cells("breaker", BreakerState)
+        breakers = self.states("breaker", BreakerState)
         self._breakers[server] = breakers, limits
         breaking = BreakingProvider(limited, server, breakers, limits, self.redact)
         watched = WatchedProvider(breaking, self.tracing)
@@ -203,21 +205,19 @@ class Chain:
         return StoringProvider(recorded, server, self.prompts, self.metrics, self.redact, self.now)
 
     def usage_limits(self) -> usage_limit.UsageLimits:
-        """Return the fleet's usage limits."""
-        cells = self.cells(usage_limit.CELLS, usage_limit.UsageLimit, int(LONGEST_USAGE_LIMIT))
-        return usage_limit.UsageLimits(cells, self.now)
+        states = self.states(usage_limit.MAP_NAME, usage_limit.UsageLimit, int(LONGEST_USAGE_LIMIT))
+        return usage_limit.UsageLimits(states, self.now)
 
     def count(self, problem: StrEnum) -> None:
-        """Count a flaw of an answer."""
         self.metrics.flaws.labels(str(problem)).inc()
 
     def switched(self, switch: Switch) -> None:
         """Count a failover to the next provider. Log it once if its cause is permanent."""
         self.metrics.failovers.labels(switch.name, switch.following, switch.why).inc()
-        told = {"convoy.failover.from": switch.name, "convoy.failover.to": switch.following}
-        self.tracing.event("convoy.failover", {**told, "error.type": switch.why})
-        if switch.why in _FINAL and (switch.name, switch.why) not in self._said:
-            self._said.add((switch.name, switch.why))
+        attributes = {"convoy.failover.from": switch.name, "convoy.failover.to": switch.following}
+        self.tracing.event("convoy.failover", {**attributes, "error.type": switch.why})
+        if switch.why in _FINAL and (switch.name, switch.why) not in self._logged:
+            self._logged.add((switch.name, switch.why))
             logger.warning(
                 "%s refuses calls, failing over to %s: %s", switch.name, switch.following, switch.reason
             )
@@ -238,10 +238,10 @@ class Chain:
     async def watch(self, stop: asyncio.Event) -> None:
         """Export the state of the breakers until `stop` is set, also while this process makes no call."""
         while not stop.is_set():
-            for server, (cells, limits) in tuple(self._breakers.items()):
-                now = await cells.change(server, partial(_seen, limits))
-                for one in Circuit:
-                    self.metrics.breakers.labels(server, str(one)).set(one is now)
+            for server, (states, limits) in tuple(self._breakers.items()):
+                now = await states.change(server, partial(_seen, limits))
+                for candidate in Circuit:
+                    self.metrics.breakers.labels(server, str(candidate)).set(candidate is now)
             await sleep_unless(stop, WATCH_SECONDS)
 
     def _replies(self, role: Role) -> ReplyStore:
@@ -251,15 +251,15 @@ class Chain:
 
     def budgets(self) -> Budgets:
         """Return the fleet's budgets, never the process's own: another one may have spent them."""
-        cells = RunCells(self.redis, f"{self.prefix}:budget", BudgetState, KEEP_BUDGET_SECONDS)
-        return Budgets(cells, self.budget_log, self.metrics)
+        states = VolatileAtomicMap(self.redis, f"{self.prefix}:budget", BudgetState, KEEP_BUDGET_SECONDS)
+        return Budgets(states, self.budget_log, self.metrics)
 
-    def cells(self, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS) -> Cells[S]:
-        """Return cells that the fleet shares; they are this process's own while Redis is unavailable."""
-        shared = shared_cells(self.redis, self.prefix, what, kind, keep_seconds)
-        return FallbackCells(shared, LocalCells(self.clock), self._told)
+    def states(self, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS) -> AtomicMap[S]:
+        """Return a map that the fleet shares. It falls back to a local one while Redis is unavailable."""
+        shared = shared_states(self.redis, self.prefix, what, kind, keep_seconds)
+        return FallbackAtomicMap(shared, LocalAtomicMap(self.clock), self._note_access)
 
-    def _told(self, shared: bool) -> None:
+    def _note_access(self, shared: bool) -> None:
         """Log once when Redis becomes unavailable, and once when it is back."""
         if shared != self._is_shared:
             self._is_shared = shared
@@ -271,7 +271,7 @@ class Chain:
 
 
 def breaker_limits(role: Role) -> BreakerLimits:
-    """When the breaker of a role's model opens."""
+    """Return the limits at which the breaker of a role's model opens."""
     return BreakerLimits(
         int(role.options.get("breaker_failures", FAILURES)),
         float(role.options.get("breaker_seconds", OPEN_SECONDS)),
@@ -279,7 +279,6 @@ def breaker_limits(role: Role) -> BreakerLimits:
 
 
 def rates_of(role: Role) -> Rates:
-    """Return the rate limits that a role configures for its model."""
     options = role.options
     return Rates(float(options.get("requests_per_minute", 0)), float(options.get("tokens_per_minute", 0)))
 
@@ -289,11 +288,11 @@ def concurrent_requests(role: Role) -> int:
     return int(role.options.get("concurrent_requests", 0))
 
 
-def shared_cells(
+def shared_states(
     redis: Redis, prefix: str, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS
-) -> RedisCells[S]:
-    """Return the fleet-wide cells of one kind: `breaker`, `line`, `places` or `dialect`."""
-    return RedisCells(redis, f"{prefix}:{what}", kind, keep_seconds)
+) -> RedisAtomicMap[S]:
+    """Return the fleet-wide map of one kind of state: `breaker`, `line`, `places` or `dialect`."""
+    return RedisAtomicMap(redis, f"{prefix}:{what}", kind, keep_seconds)
 
 
 def _seen(limits: BreakerLimits, state: BreakerState | None, now: float) -> tuple[BreakerState, Circuit]:

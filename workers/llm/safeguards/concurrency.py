@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
-from codeconvoy.workers.llm.safeguards.shared_state import Cells
+from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 
 LEASE_SECONDS = 15.0
 """How long a dead process keeps its place."""
@@ -35,7 +35,7 @@ _CUT = frozenset((Failure.CONNECTION, Failure.INTERRUPTED))
 
 
 class RunningRequests(msgspec.Struct, frozen=True, array_like=True):
-    """The requests to one model. Times are seconds of the cell's clock."""
+    """The running requests to one model. Times are in seconds on the shared clock."""
 
     learned: int = 0
     """The limit that the server was found to have; 0: none."""
@@ -121,10 +121,10 @@ class NoPlace(ModelUnavailable):
 class ConcurrentProvider(Provider):
     """A provider that sends a model only as many requests at a time as it takes."""
 
-    def __init__(self, provider: Provider, name: str, cells: Cells[RunningRequests], limit: int) -> None:
-        """`name` is the cell's: one for each provider, server and model. `limit` is the role's; 0: none."""
+    def __init__(self, provider: Provider, name: str, states: AtomicMap[RunningRequests], limit: int) -> None:
+        """`name` is the key in `states`: provider, server and model. `limit` is the role's, or 0 for none."""
         self.name = provider.name
-        self._provider, self._cell, self._cells, self._limit = provider, name, cells, limit
+        self._provider, self._key, self._states, self._limit = provider, name, states, limit
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -145,17 +145,17 @@ class ConcurrentProvider(Provider):
             failed = error
             raise
         finally:
-            await self._cells.change(self._cell, lambda state, now: leave(state, now, call, began, failed))
+            await self._states.change(self._key, lambda state, now: leave(state, now, call, began, failed))
 
     async def _enter(self, call: str, seconds: float) -> float:
-        """Wait for a place; the time by the cell's clock."""
+        """Wait for a free place, and return the time on the shared clock."""
         began = await poll(
-            lambda: self._cells.change(self._cell, lambda state, now: enter(state, now, call, self._limit)),
+            lambda: self._states.change(self._key, lambda state, now: enter(state, now, call, self._limit)),
             _PAUSES,
             seconds - _PAUSES[1],
         )
         if began is None:
-            raise NoPlace(self._cell)
+            raise NoPlace(self._key)
         return began
 
     @asynccontextmanager
@@ -165,7 +165,7 @@ class ConcurrentProvider(Provider):
         async def renewing() -> None:
             while True:
                 await asyncio.sleep(LEASE_SECONDS / 3)
-                await self._cells.change(self._cell, lambda state, now: renew(state, now, call))
+                await self._states.change(self._key, lambda state, now: renew(state, now, call))
 
         task = asyncio.create_task(renewing())
         try:

@@ -48,8 +48,8 @@ class CallCost(Meter):
         begun = CallBegun(call_id=call_id, task_id=origin.task_id, round=origin.round, worst=self.spent)
         try:
             async with asyncio.timeout(WRITE_SECONDS):
-                await log.say(origin.job_id, begun)
-                await log.say(
+                await log.write(origin.job_id, begun)
+                await log.write(
                     origin.job_id, CallEnded(call_id=call_id, spent=self.spent, assumed=self.assumed)
                 )
         except (Unavailable, BusError, TimeoutError) as error:

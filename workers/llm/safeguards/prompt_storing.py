@@ -1,7 +1,7 @@
 """Stores a copy of every model call of a task for a while, without secrets.
 
-It is written beside the work, after the reply: a store that is slow or away delays no call and fails
-none. What could not be kept is counted.
+The copy is written in the background after the reply, so a slow or unavailable store never delays or fails a
+call. Copies that could not be stored are counted.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from codeconvoy.workers.llm.provider import Call, CallFailed, Origin, Provider, 
 from codeconvoy.workers.redact import Redact
 
 AT_ONCE = 64
-"""Copies that are being written; what comes beyond that is not kept."""
+"""The limit on copies that are written at once. Further ones are dropped."""
 CLOSE_SECONDS = 2.0
 """How long the last ones may take when the provider is closed."""
 
@@ -50,7 +50,7 @@ class StoringProvider(Provider):
             self._keep(request, "cancelled", "", clock() - began)
             raise
         except (CallFailed, Unavailable) as error:
-            # What may pass makes the task wait, as Unavailable. Where no call was made it has no such cause.
+            # A temporary failure is raised as Unavailable. It has no such cause if no call was made.
             failed = error if isinstance(error, CallFailed) else error.__cause__
             if isinstance(failed, CallFailed):
                 self._keep(request, str(failed.failure), failed.reason, clock() - began)
@@ -58,21 +58,21 @@ class StoringProvider(Provider):
         self._keep(request, reply, "", clock() - began)
         return reply
 
-    def _keep(self, request: Call, came: Reply | str, reason: str, seconds: float) -> None:
+    def _keep(self, request: Call, outcome: Reply | str, reason: str, seconds: float) -> None:
         """Begin to write a copy, if there is room for one more."""
         if request.origin is None:
             return
         if len(self._writing) >= AT_ONCE:
             self._metrics.kept.labels("dropped").inc()
             return
-        writing = asyncio.create_task(self._write(request.origin, request, came, reason, seconds))
+        writing = asyncio.create_task(self._write(request.origin, request, outcome, reason, seconds))
         self._writing.add(writing)
         writing.add_done_callback(self._writing.discard)
 
     async def _write(
-        self, origin: Origin, request: Call, came: Reply | str, reason: str, seconds: float
+        self, origin: Origin, request: Call, outcome: Reply | str, reason: str, seconds: float
     ) -> None:
-        said = self._redact(came.text) if isinstance(came, Reply) else ""
+        text = self._redact(outcome.text) if isinstance(outcome, Reply) else ""
         call = KeptCall(
             at=self._now(),
             round=origin.round,
@@ -80,17 +80,17 @@ class StoringProvider(Provider):
             provider=self.name,
             model=request.model,
             prompt=fingerprint(self.name, request),
-            reply=reply_key(said),
-            outcome=str(came.stop) if isinstance(came, Reply) else came,
+            reply=reply_key(text),
+            outcome=str(outcome.stop) if isinstance(outcome, Reply) else outcome,
             reason=self._redact(reason)[:MAX_QUOTE_CHARS],
-            usage=came.usage if isinstance(came, Reply) else None,
-            usage_estimated=came.usage_estimated if isinstance(came, Reply) else False,
-            request_id=came.request_id if isinstance(came, Reply) else "",
+            usage=outcome.usage if isinstance(outcome, Reply) else None,
+            usage_estimated=outcome.usage_estimated if isinstance(outcome, Reply) else False,
+            request_id=outcome.request_id if isinstance(outcome, Reply) else "",
             seconds=seconds,
-            recorded=came.recorded if isinstance(came, Reply) else False,
+            recorded=outcome.recorded if isinstance(outcome, Reply) else False,
         )
         try:
-            whole = await self._store.keep(origin, call, prompt_of(request, self._redact), said)
+            whole = await self._store.keep(origin, call, prompt_of(request, self._redact), text)
         except Unavailable:
             self._metrics.kept.labels("away").inc()
         else:

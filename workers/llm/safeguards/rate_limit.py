@@ -1,10 +1,10 @@
 """Limits the requests and tokens per minute that the fleet sends to a model.
 
-A generic cell rate algorithm (ITU-T I.371): the cell holds the time at which the next request is due.
-Each call takes its own place in line, so that workers are served in the order in which they asked, and
-no crowd starts when a window opens. The rate adapts (additive increase, multiplicative decrease): if most
-recent requests got a 429, it is halved and the line moves behind what the server asked for; every success
-raises it a little, up to what was configured. A 429 among successes delays only its own call.
+This is the generic cell rate algorithm (ITU-T I.371): the shared state holds the time at which the next
+request is due. Each call reserves its own place, so workers are served in order and don't all start when a
+window opens. The rate adapts (additive increase, multiplicative decrease): if most recent requests got a 429,
+it is halved and the queue waits as long as the server asked. Each success raises it a little, up to the
+configured rate. A 429 among successes delays only its own call.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ from codeconvoy.workers.llm.provider import (
     input_tokens,
 )
 from codeconvoy.workers.llm.safeguards.recent_requests import RecentRequests
-from codeconvoy.workers.llm.safeguards.shared_state import Cells
+from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 from codeconvoy.workers.source_code.tokens import estimate as estimate_tokens
 
 DECREASE = 0.5
@@ -52,7 +52,7 @@ class Rates:
 
 
 class LineState(msgspec.Struct, frozen=True, array_like=True):
-    """The line before a model. Times are seconds of the cell's clock."""
+    """The queue of calls to a model. Times are in seconds on the shared clock."""
 
     requests_due: float = 0.0
     tokens_due: float = 0.0
@@ -66,9 +66,9 @@ class LineState(msgspec.Struct, frozen=True, array_like=True):
 
 
 def take_place(
-    state: LineState | None, now: float, rates: Rates, tokens: int, patience: float = LONGEST_WAIT
+    state: LineState | None, now: float, rates: Rates, tokens: int, max_wait: float = LONGEST_WAIT
 ) -> tuple[LineState, float]:
-    """Take the next place in line, unless it is due later than `patience` allows: the new state, and the
+    """Take the next place in line, unless it is due later than `max_wait` allows: the new state, and the
     seconds until the place is due."""
     state = state or LineState()
     start = max(now, state.closed_until)
@@ -78,14 +78,14 @@ def take_place(
         wait = max(wait, due - now)
     tokens_due = state.tokens_due
     if rates.tokens_per_minute:
-        each = 60.0 / (rates.tokens_per_minute * state.share)
-        tokens_due, due = _next(tokens_due, start, each * tokens)
+        seconds_per_token = 60.0 / (rates.tokens_per_minute * state.share)
+        tokens_due, due = _next(tokens_due, start, seconds_per_token * tokens)
         wait = max(wait, due - now)
-    if wait > patience:
+    if wait > max_wait:
         return state, wait
     closed = state.closed_until
     if closed > now:
-        # Whoever waits for the same moment goes one after the other.
+        # Calls that wait for the same moment start one after the other.
         closed += 1.0 / 20
     recent = state.recent.plus(now, sent=1)
     return msgspec.structs.replace(
@@ -94,12 +94,12 @@ def take_place(
 
 
 def _next(due: float, now: float, cost: float) -> tuple[float, float]:
-    """When the one after is due, and when this one is: a short burst goes at once."""
+    """Return when the next request is due, and when this one is. A short burst does not wait."""
     mine = max(due, now - BURST_SECONDS)
     return mine + cost, max(now, mine)
 
 
-def told(
+def adapt_rate(
     state: LineState | None, now: float, *, limited: bool, retry_after: float | None
 ) -> tuple[LineState, None]:
     """Return the state after a call's outcome."""
@@ -151,14 +151,14 @@ class LimitedProvider(Provider):
         self,
         provider: Provider,
         name: str,
-        cells: Cells[LineState],
+        states: AtomicMap[LineState],
         rates: Rates,
         waited: Callable[[float], None],
     ) -> None:
-        """`name` identifies the cell: one for each provider, server and model. `waited` receives the seconds
-        of each wait."""
+        """`name` is the key in `states`, one for each provider, server and model. `waited` receives the
+        seconds of each wait."""
         self.name = provider.name
-        self._provider, self._cell, self._cells = provider, name, cells
+        self._provider, self._key, self._states = provider, name, states
         self._rates, self._waited = rates, waited
 
     @override
@@ -169,30 +169,30 @@ class LimitedProvider(Provider):
             Unavailable: nor was one, and the place in line is given back.
             CallFailed: the call failed.
         """
-        reserved, patience = estimate(request, self.name), min(LONGEST_WAIT, request.deadline_seconds)
-        wait = await self._cells.change(
-            self._cell, lambda state, now: take_place(state, now, self._rates, reserved, patience)
+        reserved, max_wait = estimate(request, self.name), min(LONGEST_WAIT, request.deadline_seconds)
+        wait = await self._states.change(
+            self._key, lambda state, now: take_place(state, now, self._rates, reserved, max_wait)
         )
-        if wait > patience:
-            raise LineTooLong(self._cell, wait)
+        if wait > max_wait:
+            raise LineTooLong(self._key, wait)
         self._waited(wait)
         await asyncio.sleep(wait)
         rest = replace(request, deadline_seconds=request.deadline_seconds - wait)
         try:
             reply = await self._provider.call(rest)
         except Unavailable:
-            await self._cells.change(
-                self._cell, lambda state, now: (left_line(state, self._rates, reserved), None)
+            await self._states.change(
+                self._key, lambda state, now: (left_line(state, self._rates, reserved), None)
             )
             raise
         except CallFailed as failed:
             limited, pause = failed.failure is Failure.RATE_LIMITED, failed.retry_after
-            await self._cells.change(
-                self._cell, lambda state, now: told(state, now, limited=limited, retry_after=pause)
+            await self._states.change(
+                self._key, lambda state, now: adapt_rate(state, now, limited=limited, retry_after=pause)
             )
             raise
-        await self._cells.change(
-            self._cell, lambda state, now: told(state, now, limited=False, retry_after=None)
+        await self._states.change(
+            self._key, lambda state, now: adapt_rate(state, now, limited=False, retry_after=None)
         )
         usage = reply.usage
         uncounted = usage.tokens_cached if self.name == _COUNTS_NEW_TOKENS else 0
@@ -201,8 +201,8 @@ class LimitedProvider(Provider):
 
     async def _settle(self, reserved: int, used: int) -> None:
         if self._rates.tokens_per_minute:
-            await self._cells.change(
-                self._cell, lambda state, now: (settled(state, self._rates, reserved, used), None)
+            await self._states.change(
+                self._key, lambda state, now: (settled(state, self._rates, reserved, used), None)
             )
 
     @override

@@ -1,4 +1,4 @@
-"""Tells a server that refuses some requests from one that refuses most.
+"""Distinguishes a server that refuses some requests from one that refuses most.
 
 Each agent repeats a refused request by itself, so the fleet holds back only if most of them fail. A request
 counts when it is sent: refusals arrive at once and replies much later, so the order of outcomes misleads.
@@ -15,7 +15,7 @@ LEAST_SAMPLE = 10.0
 
 
 class RecentRequests(msgspec.Struct, frozen=True, array_like=True):
-    """Weighted counts of the requests to a model. Times are seconds of the cell's clock."""
+    """Weighted counts of the requests to a model. Times are in seconds on the shared clock."""
 
     sent: float = 0.0
     failed: float = 0.0

@@ -35,7 +35,7 @@ _RENEW = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 return redis.call('PEXPIRE', KEYS[1], ARGV[2])
 """
-_LET_GO = """
+_RELEASE = """
 if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('DEL', KEYS[1]) end
 """
 
@@ -47,20 +47,18 @@ class ReplyStore(Protocol):
         """Return the reply to a prompt, if it is kept."""
         ...
 
-    async def put(self, prompt: str, reply: Reply) -> None:
-        """Keep a reply."""
-        ...
+    async def put(self, prompt: str, reply: Reply) -> None: ...
 
     async def hold(self, prompt: str, holder: str) -> bool:
         """Take the lease on a prompt. Return False if it is already held."""
         ...
 
     async def renew(self, prompt: str, holder: str) -> None:
-        """Hold it for one more lease, if it is still held."""
+        """Renew the lease on a prompt, if it is still held."""
         ...
 
-    async def let_go(self, prompt: str, holder: str) -> None:
-        """Hold it no longer."""
+    async def release(self, prompt: str, holder: str) -> None:
+        """Release the lease on a prompt."""
         ...
 
 
@@ -69,7 +67,7 @@ class RedisReplies(ReplyStore):
 
     def __init__(self, redis: Redis, prefix: str, ttl_seconds: int = TTL_SECONDS) -> None:
         self._redis, self._prefix, self._ttl = redis, f"{prefix}:reply", ttl_seconds
-        self._renew, self._let_go = redis.register_script(_RENEW), redis.register_script(_LET_GO)
+        self._renew, self._release = redis.register_script(_RENEW), redis.register_script(_RELEASE)
 
     @override
     async def get(self, prompt: str) -> Reply | None:
@@ -96,9 +94,9 @@ class RedisReplies(ReplyStore):
             await self._renew(keys=[self._hold(prompt)], args=[holder, int(1000 * LEASE_SECONDS)])
 
     @override
-    async def let_go(self, prompt: str, holder: str) -> None:
+    async def release(self, prompt: str, holder: str) -> None:
         with reached():
-            await self._let_go(keys=[self._hold(prompt)], args=[holder])
+            await self._release(keys=[self._hold(prompt)], args=[holder])
 
     def _key(self, prompt: str) -> str:
         return f"{{{self._prefix}:{prompt}}}"
@@ -108,7 +106,7 @@ class RedisReplies(ReplyStore):
 
 
 def _for_nothing(kept: Reply) -> Reply:
-    """Return a reply that was paid for when it was made."""
+    """Return a recorded reply as a free one: it was paid for when it was made."""
     return replace(kept, usage=msgspec.structs.replace(kept.usage, cost_usd=0.0), recorded=True)
 
 
@@ -164,15 +162,15 @@ class RecordedProvider(Provider):
                 # The previous holder may have stored its reply in between.
                 if (reply := await self._store.get(prompt)) is None:
                     return holder
-                await self._store.let_go(prompt, holder)
+                await self._store.release(prompt, holder)
             if reply is not None:
                 self._count(outcome)
             outcome = "wait"
             return reply
 
-        found: Reply | str | None = await poll(read, _LOOKS, request.deadline_seconds)
-        if found is not None:
-            return found
+        result: Reply | str | None = await poll(read, _LOOKS, request.deadline_seconds)
+        if result is not None:
+            return result
         raise CallFailed(
             Failure.TIMEOUT, f"{self.name}: another worker has sent the same request, and has no reply yet"
         )
@@ -195,7 +193,7 @@ class RecordedProvider(Provider):
         finally:
             renewing.cancel()
             try:
-                await self._store.let_go(prompt, holder)
+                await self._store.release(prompt, holder)
             except Unavailable:
                 self._count("away")
 

@@ -13,7 +13,7 @@ from codeconvoy.workers.redact import Redactor
 
 
 class RedactingProvider(Provider):
-    """A provider whose replies give away no secret."""
+    """A provider that removes secrets from its replies."""
 
     def __init__(self, provider: Provider, redact: Redactor) -> None:
         self.name = provider.name

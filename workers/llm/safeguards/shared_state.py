@@ -1,8 +1,8 @@
 """Small values in Redis that all processes of a fleet change atomically.
 
-A cell is a value under a name. It is changed by a pure function of the value and the time, which is retried
-after a concurrent write (compare and set), so that a breaker, a rate or a budget is written once, in Python,
-and is the same in a test with a virtual clock, in one process and fleet-wide.
+A value is changed by a pure function of its old state and the time, which is retried after a concurrent write
+(compare and set). So the logic of a breaker, a rate or a budget is written once, in Python, and is the same
+in a test with a virtual clock, in one process and across the fleet.
 """
 
 import asyncio
@@ -51,27 +51,27 @@ if string.sub(ARGV[2], 1, #run) ~= run then return 0 end
 {_SET}"""
 
 
-class Cells(Protocol[S]):
-    """Cells of one kind of value."""
+class AtomicMap(Protocol[S]):
+    """Named values of one type, each of which is changed atomically."""
 
     async def change(self, name: str, change: "Change[S, R]") -> R:
-        """Change a value, at once for all, and give the answer. The function may be called often.
+        """Change a value atomically, and return the function's result. It may be called more than once.
 
         Raises:
-            Unavailable: the cells can't be reached.
+            Unavailable: the store can't be reached.
         """
         ...
 
     async def look(self, name: str) -> S | None:
-        """Return the current value of a cell."""
+        """Return the current value under a name."""
         ...
 
 
-class LocalCells(Cells[S]):
-    """Cells of one process."""
+class LocalAtomicMap(AtomicMap[S]):
+    """A map in the memory of one process."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """`clock` gives seconds, from any beginning."""
+        """`clock` returns seconds since any fixed time."""
         self._clock = clock
         self._values: dict[str, S] = {}
 
@@ -85,18 +85,17 @@ class LocalCells(Cells[S]):
         return self._values.get(name)
 
 
-class RedisCells(Cells[S]):
-    """Cells of a fleet. The time is Redis' own: the processes' clocks need not agree."""
+class RedisAtomicMap(AtomicMap[S]):
+    """A map that the fleet shares. It uses Redis' clock, so the clocks of the processes need not agree."""
 
     _scripts = (_READ, _SET)
 
     def __init__(self, redis: Redis, prefix: str, kind: type[S], keep_seconds: int) -> None:
-        """A cell expires if it is not changed for `keep_seconds`."""
+        """A value expires if it is not changed for `keep_seconds`."""
         self._prefix, self._kind, self._keep = prefix, kind, keep_seconds
         self._read, self._set = map(redis.register_script, self._scripts)
         self._turns: dict[str, asyncio.Lock] = {}
-        """Serialises this process's retries on each cell, which would otherwise keep conflicting with each
-        other."""
+        """Serialises this process's retries on each key, which would otherwise conflict with each other."""
 
     @override
     async def change(self, name: str, change: "Change[S, R]") -> R:
@@ -137,20 +136,21 @@ class RedisCells(Cells[S]):
         return f"{{{self._prefix}:{name}}}"
 
 
-class RunCells(RedisCells[S]):
-    """Cells that live no longer than the run of the server that holds them. One that was started again,
-    or a replica that has taken over, may hold an older value than the one that was decided from: that
-    counts as none."""
+class VolatileAtomicMap(RedisAtomicMap[S]):
+    """A map whose values count as absent after a restart or failover of Redis, which may have brought back
+    outdated ones."""
 
     _scripts = (_READ_OF_RUN, _SET_IN_RUN)
 
 
-class FallbackCells(Cells[S]):
-    """Cells of the fleet while they can be reached, else those of this process."""
+class FallbackAtomicMap(AtomicMap[S]):
+    """Uses the fleet's map while it can be reached, and a local one otherwise."""
 
-    def __init__(self, shared: Cells[S], local: LocalCells[S], told: Callable[[bool], None]) -> None:
-        """`told` is called after each access, with whether the shared cells could be reached."""
-        self._shared, self._local, self._told = shared, local, told
+    def __init__(
+        self, shared: AtomicMap[S], local: LocalAtomicMap[S], on_access: Callable[[bool], None]
+    ) -> None:
+        """`on_access` is called after each change, with whether the shared map could be reached."""
+        self._shared, self._local, self._on_access = shared, local, on_access
 
     @override
     async def change(self, name: str, change: "Change[S, R]") -> R:
@@ -158,9 +158,9 @@ class FallbackCells(Cells[S]):
         try:
             answer = await self._shared.change(name, change)
         except Unavailable:
-            self._told(False)
+            self._on_access(False)
             return await self._local.change(name, change)
-        self._told(True)
+        self._on_access(True)
         return answer
 
     @override

@@ -62,8 +62,8 @@ class WatchedProvider(Provider):
         try:
             return await self._provider.call(request)
         except Unavailable as held:
-            told = {"gen_ai.request.model": request.model, "error.type": type(held).__name__}
-            self._tracing.event("convoy.call.held", told)
+            attributes = {"gen_ai.request.model": request.model, "error.type": type(held).__name__}
+            self._tracing.event("convoy.call.held", attributes)
             raise
 
     @override

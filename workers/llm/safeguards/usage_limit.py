@@ -10,9 +10,9 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import Paused
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply, server_of
-from codeconvoy.workers.llm.safeguards.shared_state import Cells
+from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 
-CELLS = "usage"
+MAP_NAME = "usage"
 LOOK_SECONDS = 15.0
 """Interval at which a waiting task checks its limit, which `convoy retry` may have lifted."""
 
@@ -21,7 +21,7 @@ class UsageLimit(msgspec.Struct, frozen=True, array_like=True):
     """The latest usage limit of a model."""
 
     until: float = 0.0
-    """The end of the limit, in seconds of the cell's clock."""
+    """The end of the limit, in seconds on the shared clock."""
     reason: str = ""
 
 
@@ -43,9 +43,9 @@ def account_of(role: Role) -> str:
 class UsageLimits:
     """The usage limits of a fleet, by `account_of`."""
 
-    def __init__(self, cells: Cells[UsageLimit], now: Callable[[], int]) -> None:
+    def __init__(self, states: AtomicMap[UsageLimit], now: Callable[[], int]) -> None:
         """`now` gives milliseconds since the epoch."""
-        self._cells, self._now = cells, now
+        self._states, self._now = states, now
 
     async def check(self, role: Role) -> None:
         """Raise `UsageLimitReached` while a role's limit lasts."""
@@ -54,7 +54,7 @@ class UsageLimits:
             limit = limit or UsageLimit()
             return limit, (limit.reason, limit.until - now)
 
-        reason, seconds = await self._cells.change(account_of(role), look)
+        reason, seconds = await self._states.change(account_of(role), look)
         if seconds > 0:
             raise UsageLimitReached(server_of(role), reason, seconds)
 
@@ -62,13 +62,13 @@ class UsageLimits:
         """Store a limit that lasts for `seconds` from now, and return its error."""
         end = datetime.fromtimestamp(self._now() / 1000 + seconds, UTC).astimezone()
         reason = f"usage limit reached, next call at {end:%Y-%m-%d %H:%M %Z}: {cause.rstrip('.')}"
-        await self._cells.change(account_of(role), lambda _, now: (UsageLimit(now + seconds, reason), None))
+        await self._states.change(account_of(role), lambda _, now: (UsageLimit(now + seconds, reason), None))
         return UsageLimitReached(server_of(role), reason, seconds)
 
 
 async def forget_usage_limits(redis: Redis, prefix: str) -> None:
     """Have the next calls find out again whether there is a limit."""
-    async for key in redis.scan_iter(f"{{{prefix}:{CELLS}:*", count=1_000):
+    async for key in redis.scan_iter(f"{{{prefix}:{MAP_NAME}:*", count=1_000):
         await redis.unlink(key)
 
 

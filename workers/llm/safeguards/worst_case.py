@@ -40,9 +40,9 @@ def demand_of(request: Call, price: Price | None, attempts: int) -> tuple[Amount
     """Return the worst case of all attempts of a call, and how far the call can do with less."""
 
     def cost(output: int, seconds: float, times: int = 1) -> Amounts:
-        one = worst_of(replace(request, max_output_tokens=min(output, request.max_output_tokens)), price)
+        attempt = worst_of(replace(request, max_output_tokens=min(output, request.max_output_tokens)), price)
         ms = math.ceil(1000 * min(seconds, request.deadline_seconds))
-        return Amounts(nano_usd=times * one.nano_usd, tokens=times * one.tokens, ms=ms)
+        return Amounts(nano_usd=times * attempt.nano_usd, tokens=times * attempt.tokens, ms=ms)
 
     worst = cost(request.max_output_tokens, math.inf, attempts)
     usual = worst if request.forwarded is None else cost(request.forwarded.needed_output, USUAL_AGENT_SECONDS)
@@ -73,5 +73,5 @@ def most_input(request: Call) -> int:
         return request.forwarded.max_tokens_in
     texts = [request.system, *(message.content for message in request.messages)]
     schema = msgspec.json.encode(request.json_schema) if request.json_schema is not None else b""
-    said = sum(len(text.encode("utf-8", "surrogatepass")) for text in texts) + len(schema)
-    return said + OVERHEAD_TOKENS + MESSAGE_TOKENS * len(texts)
+    size = sum(len(text.encode("utf-8", "surrogatepass")) for text in texts) + len(schema)
+    return size + OVERHEAD_TOKENS + MESSAGE_TOKENS * len(texts)

@@ -18,7 +18,7 @@ from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.providers.dialect import Dialect
 from codeconvoy.workers.llm.safeguards import chain as chains
 from codeconvoy.workers.llm.safeguards.breaker import BreakerState
-from codeconvoy.workers.llm.safeguards.chain import Chain, shared_cells
+from codeconvoy.workers.llm.safeguards.chain import Chain, shared_states
 from codeconvoy.workers.llm.safeguards.concurrency import RunningRequests
 from codeconvoy.workers.llm.safeguards.rate_limit import LineState
 from tests.support.llm_server import ModelServer
@@ -43,8 +43,8 @@ async def look(found: Connection | None, *roles: Role) -> list[Finding]:
 
 async def open_for(redis: Redis, prefix: str, server: str, ago: float) -> None:
     """Open a breaker so many seconds ago."""
-    cells = shared_cells(redis, prefix, "breaker", BreakerState)
-    await cells.change(server, lambda state, now: (BreakerState(3, now - ago), None))
+    states = shared_states(redis, prefix, "breaker", BreakerState)
+    await states.change(server, lambda state, now: (BreakerState(3, now - ago), None))
 
 
 def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -> None:
@@ -60,7 +60,7 @@ def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -
             "c: openai:m CLOSED, 60 requests a minute",
         ]
         await open_for(redis, prefix, "openai:m", 1.0)
-        lines = shared_cells(redis, prefix, "line", LineState)
+        lines = shared_states(redis, prefix, "line", LineState)
         await lines.change("openai:m", lambda s, now: (LineState(share=0.5, closed_until=now + 500), None))
         _, alone, helped, slow = await look(found, FIRST, BOTH, paced)
         assert alone.grade is Grade.BAD and "s more, after 3 failures in a row" in alone.says
@@ -81,9 +81,9 @@ def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -
 def test_why_the_last_call_failed_and_what_a_server_does_not_take(redis_url: str, prefix: str) -> None:
     async def go() -> None:
         redis, found = open_redis(redis_url), connection(redis_url, prefix)
-        breakers = shared_cells(redis, prefix, "breaker", BreakerState)
-        dialects = shared_cells(redis, prefix, "dialect", Dialect)
-        places = shared_cells(redis, prefix, "places", RunningRequests)
+        breakers = shared_states(redis, prefix, "breaker", BreakerState)
+        dialects = shared_states(redis, prefix, "dialect", Dialect)
+        places = shared_states(redis, prefix, "places", RunningRequests)
         await breakers.change("openai:m", lambda s, now: (BreakerState(cause="no finish reason"), None))
         await dialects.change("openai:m", lambda s, now: (Dialect(("seed", "store")), None))
         await places.change(

@@ -27,7 +27,7 @@ from codeconvoy.workers.llm.safeguards.breaker import (
 from codeconvoy.workers.llm.safeguards.chain import Chain, Switch
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, Rates
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
-from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
+from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 from tests.support import contexts
 from tests.support.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
 from tests.support.scripted_provider import clock, virtually
@@ -79,8 +79,8 @@ class Fleet:
     switches: list[Switch] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self.breakers: LocalCells[BreakerState] = LocalCells(clock)
-        self.lines: LocalCells[LineState] = LocalCells(clock)
+        self.breakers: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
+        self.lines: LocalAtomicMap[LineState] = LocalAtomicMap(clock)
 
     def agent(self) -> FailoverAgent:
         choices = []

@@ -142,6 +142,6 @@ def test_a_prompt_may_be_as_long_as_the_model_takes() -> None:
 def test_what_is_left_out_is_a_metric() -> None:
     registry = CollectorRegistry()
     metrics = ModelMetrics(registry)
-    metrics.saw(build(contexts.edit(map=a_map(files=10)), role()))
+    metrics.count_left_out(build(contexts.edit(map=a_map(files=10)), role()))
     name = "convoy_prompt_files_left_out_total"
     assert [registry.get_sample_value(name, {"of": of}) for of in ("shown", "mapped")] == [0, 6]

@@ -23,7 +23,7 @@ from codeconvoy.workers.llm.safeguards.budget import RENEW_SECONDS, BudgetedProv
 from codeconvoy.workers.llm.safeguards.budget_state import LEASE_SECONDS, LOST, BudgetState
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
-from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
+from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 from codeconvoy.workers.llm.safeguards.worst_case import LEAST_OUTPUT_TOKENS, worst_of
 from codeconvoy.workers.llm.usage import Tokens
 from tests.support.fakes.budget_log import Log
@@ -64,8 +64,8 @@ class Paid:
         self.model, self.log = model, log or Log()
         self.registry = CollectorRegistry()
         self.metrics = ModelMetrics(self.registry)
-        self.cells: LocalCells[BudgetState] = LocalCells(clock)
-        self.budgets = Budgets(self.cells, self.log, self.metrics)
+        self.states: LocalAtomicMap[BudgetState] = LocalAtomicMap(clock)
+        self.budgets = Budgets(self.states, self.log, self.metrics)
         metered = MeteredProvider(model, ROLE, price, self.metrics, clock)
         self.provider = BudgetedProvider(RetryingProvider(metered), ROLE, price, self.budgets)
 
@@ -74,7 +74,7 @@ class Paid:
         return await self.provider.call(replace(request(deadline=deadline, **more), origin=origin))
 
     async def state(self) -> BudgetState:
-        return await self.cells.look("job") or LOST
+        return await self.states.look("job") or LOST
 
     def counted(self, what: str) -> float:
         return self.registry.get_sample_value("convoy_budget_total", {"what": what}) or 0.0
@@ -366,7 +366,7 @@ def test_a_call_counts_by_the_time_that_it_ran_if_its_worker_dies(seconds: int, 
         await asyncio.sleep(seconds)
         survivor = Paid(Model(), log=Log(dict(paid.log.ledgers)))
         if not is_redis_lost:
-            survivor.cells._values.update(paid.cells._values)
+            survivor.states._values.update(paid.states._values)
         calling.cancel()  # what it writes from here on reaches nobody
         booked = survivor.log.ledgers["job"].total.usd
         assert 150 * seconds * 10e-6 < booked < 200 * (seconds + RENEW_SECONDS) * 10e-6
@@ -405,7 +405,7 @@ def test_a_worker_that_was_taken_for_dead_still_books_the_real_cost() -> None:
         await paid.budgets.begin(held, Amounts(nano_usd=7))
         await asyncio.sleep(10 * LEASE_SECONDS)
         await paid.call()
-        await paid.budgets.end(held, Amounts(nano_usd=500), is_told=True)
+        await paid.budgets.end(held, Amounts(nano_usd=500), is_logged=True)
         assert (await paid.state()).spent.nano_usd == paid.log.ledgers["job"].total.nano_usd == SPENT + 500
 
     virtually(go)
@@ -415,7 +415,7 @@ def test_a_lost_budget_is_read_from_the_log_once_for_all_who_ask() -> None:
     async def go() -> None:
         paid, caps = Paid(Model()), cap_for(20)
         await paid.call(caps)
-        paid.cells._values.clear()
+        paid.states._values.clear()
         await asyncio.gather(*(paid.call(caps) for _ in range(10)))
         assert (paid.counted("opened"), paid.counted("rebuilt")) == (1, 1)
         assert (await paid.state()).spent.tokens == 11 * 100
@@ -449,7 +449,7 @@ def test_a_call_whose_budget_was_lost_before_it_was_sent_is_not_sent() -> None:
         await paid.call()
 
         def lose() -> None:
-            paid.cells._values.clear()
+            paid.states._values.clear()
 
         paid.log.away = lose
         with pytest.raises(Unavailable, match="not known"):

@@ -19,9 +19,9 @@ from codeconvoy.workers.llm.safeguards.breaker import (
     Circuit,
     CircuitOpen,
     admit,
+    after_call,
+    after_cancel,
     circuit,
-    given_back,
-    noted,
 )
 from codeconvoy.workers.llm.safeguards.concurrency import (
     ConcurrentProvider,
@@ -35,7 +35,7 @@ from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineSt
 from codeconvoy.workers.llm.safeguards.recorded_replies import LEASE_SECONDS, RecordedProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.retry import counted as counted_reasons
-from codeconvoy.workers.llm.safeguards.shared_state import FallbackCells, LocalCells
+from codeconvoy.workers.llm.safeguards.shared_state import FallbackAtomicMap, LocalAtomicMap
 from tests.support.scripted_provider import MemoryReplies, Server, clock, request, virtually
 
 LIMITS = BreakerLimits()
@@ -46,7 +46,7 @@ def test_a_breaker_goes_round() -> None:
     assert wait == 0.0
     for failures in range(1, 4):
         assert circuit(state, 1.0, LIMITS) is Circuit.CLOSED
-        state, _ = noted(state, 1.0, LIMITS, failed=True, began=0.5)
+        state, _ = after_call(state, 1.0, LIMITS, failed=True, began=0.5)
         assert state.failures == failures
     assert circuit(state, 30.9, LIMITS) is Circuit.OPEN
     assert admit(state, 11.0, LIMITS, 10.0) == (state, 20.0)
@@ -54,10 +54,10 @@ def test_a_breaker_goes_round() -> None:
     assert wait == 0.0
     assert admit(probing, 32.0, LIMITS, 10.0) == (probing, 9.0), "one probe, fleet-wide"
     assert admit(probing, 41.0, LIMITS, 10.0)[1] == 0.0, "its process died"
-    again, _ = noted(probing, 33.0, LIMITS, failed=True, began=31.0)
+    again, _ = after_call(probing, 33.0, LIMITS, failed=True, began=31.0)
     assert circuit(again, 62.9, LIMITS) is Circuit.OPEN
-    assert noted(probing, 33.0, LIMITS, failed=False, began=31.0)[0] == BreakerState()
-    once, _ = noted(BreakerState(failures=2), 5.0, LIMITS, failed=False, began=4.0)
+    assert after_call(probing, 33.0, LIMITS, failed=False, began=31.0)[0] == BreakerState()
+    once, _ = after_call(BreakerState(failures=2), 5.0, LIMITS, failed=False, began=4.0)
     assert once.failures == 0, "in a row"
 
 
@@ -67,9 +67,9 @@ def test_what_began_before_a_breaker_opened_neither_closes_it_nor_keeps_it_open(
     failed: bool, now: float
 ) -> None:
     state = BreakerState(failures=3, opened_at=10.0, probe_until=60.0)
-    assert noted(state, now, LIMITS, failed=failed, began=9.0)[0] == state
-    assert given_back(state, 9.0) == state, "the probe is another's"
-    assert given_back(state, 41.0).probe_until == 0.0
+    assert after_call(state, now, LIMITS, failed=failed, began=9.0)[0] == state
+    assert after_cancel(state, 9.0) == state, "the probe is another's"
+    assert after_cancel(state, 41.0).probe_until == 0.0
 
 
 OUTAGE = (100.0, 700.0)
@@ -86,17 +86,17 @@ def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
             # Some long replies, begun before the outage, come to their end in it.
             lambda now: late - now if now < begins - 2 and random.random() < 0.02 else 1.0,
         )
-        cells: LocalCells[BreakerState] = LocalCells(clock)
+        states: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
         opened, done = list[float](), list[float]()
 
         async def worker() -> None:
-            provider = RetryingProvider(BreakingProvider(server, "m", cells, LIMITS))
+            provider = RetryingProvider(BreakingProvider(server, "m", states, LIMITS))
             pause = 2.0
             while True:
                 try:
                     await provider.call(request(deadline=600.0))
                 except (Unavailable, CallFailed):
-                    state = await cells.look("m")
+                    state = await states.look("m")
                     if state.opened_at is not None:
                         opened.append(state.opened_at)
                     await asyncio.sleep(pause)
@@ -122,17 +122,17 @@ def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
 def test_replies_that_cannot_be_read_open_nothing_and_leave_their_cause(failure: Failure) -> None:
     async def go() -> None:
         server = Server(lambda now: CallFailed(failure, "s: no finish reason") if now < 50 else None)
-        cells: LocalCells[BreakerState] = LocalCells(clock)
-        provider = RetryingProvider(BreakingProvider(server, "m", cells, LIMITS))
+        states: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
+        provider = RetryingProvider(BreakingProvider(server, "m", states, LIMITS))
         for _ in range(3):
             with pytest.raises(CallFailed, match=r"^s: no finish reason, 3 times$"):
                 await provider.call(request())
         assert len(server.calls) == 3 * ATTEMPTS
-        state = await cells.look("m")
+        state = await states.look("m")
         assert (state.failures, state.opened_at, state.cause) == (0, None, "no finish reason")
         await asyncio.sleep(50)
         await provider.call(request())
-        assert (await cells.look("m")).cause == ""
+        assert (await states.look("m")).cause == ""
 
     virtually(go)
 
@@ -141,10 +141,10 @@ def test_a_breaker_keeps_a_short_cause_without_secrets() -> None:
     async def go() -> None:
         token = "ghp_aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dE3fG5"
         server = Server(lambda now: CallFailed(Failure.SERVER, f"s: {token} {'x' * 999}"))
-        cells: LocalCells[BreakerState] = LocalCells(clock)
+        states: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
         with pytest.raises(CallFailed):
-            await BreakingProvider(server, "m", cells, LIMITS).call(request())
-        state = await cells.look("m")
+            await BreakingProvider(server, "m", states, LIMITS).call(request())
+        state = await states.look("m")
         assert state is not None and token not in state.cause and len(state.cause) == MAX_CAUSE_CHARS
 
     virtually(go)
@@ -159,7 +159,7 @@ def test_only_equal_failures_in_a_row_are_counted() -> None:
 def test_while_it_is_open_no_attempt_is_made_and_none_counts() -> None:
     async def go() -> None:
         server = Server(lambda now: CallFailed(Failure.CONNECTION, "cut"))
-        provider = RetryingProvider(BreakingProvider(server, "m", LocalCells(clock), LIMITS))
+        provider = RetryingProvider(BreakingProvider(server, "m", LocalAtomicMap(clock), LIMITS))
         with pytest.raises(CallFailed):
             await provider.call(request())
         assert len(server.calls) == ATTEMPTS == LIMITS.threshold
@@ -174,13 +174,13 @@ def test_while_it_is_open_no_attempt_is_made_and_none_counts() -> None:
 def test_what_will_not_pass_is_not_tried_again_and_breaks_nothing(failure: Failure) -> None:
     async def go() -> None:
         server = Server(lambda now: CallFailed(failure, "no"))
-        cells: LocalCells[BreakerState] = LocalCells(clock)
-        provider = RetryingProvider(BreakingProvider(server, "m", cells, LIMITS))
+        states: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
+        provider = RetryingProvider(BreakingProvider(server, "m", states, LIMITS))
         for _ in range(5):
             with pytest.raises(CallFailed):
                 await provider.call(request())
         assert len(server.calls) == 5
-        assert circuit(await cells.look("m"), clock(), LIMITS) is Circuit.CLOSED
+        assert circuit(await states.look("m"), clock(), LIMITS) is Circuit.CLOSED
 
     virtually(go)
 
@@ -188,8 +188,8 @@ def test_what_will_not_pass_is_not_tried_again_and_breaks_nothing(failure: Failu
 def test_a_probe_that_is_cancelled_is_given_back() -> None:
     async def go() -> None:
         server = Server(lambda now: CallFailed(Failure.SERVER, "500") if now < 20 else None, seconds=0.5)
-        cells: LocalCells[BreakerState] = LocalCells(clock)
-        provider = BreakingProvider(server, "m", cells, LIMITS)
+        states: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
+        provider = BreakingProvider(server, "m", states, LIMITS)
         for _ in range(LIMITS.threshold):
             with pytest.raises(CallFailed):
                 await provider.call(request())
@@ -234,12 +234,12 @@ def test_a_rate_limit_never_uses_up_an_attempt() -> None:
 
 def test_the_fleet_sends_a_model_as_many_requests_at_a_time_as_its_option_says() -> None:
     async def go() -> None:
-        server, cells = Server(seconds=2.0), LocalCells[RunningRequests](clock)
-        fleet = [ConcurrentProvider(server, "m", cells, 2) for _ in range(6)]
+        server, states = Server(seconds=2.0), LocalAtomicMap[RunningRequests](clock)
+        fleet = [ConcurrentProvider(server, "m", states, 2) for _ in range(6)]
         await asyncio.gather(*(provider.call(request()) for provider in fleet))
         begun = [sum(at <= now < at + 2.0 for at in server.calls) for now in server.calls]
         assert max(begun) == 2 and clock() < 9.0
-        state = await cells.look("m")
+        state = await states.look("m")
         assert state is not None and state.leases == {}
 
     virtually(go)
@@ -247,15 +247,15 @@ def test_the_fleet_sends_a_model_as_many_requests_at_a_time_as_its_option_says()
 
 def test_a_call_that_waits_too_long_for_a_place_gives_up_its_slot() -> None:
     async def go() -> None:
-        server, cells = Server(seconds=500.0), LocalCells[RunningRequests](clock)
-        first = asyncio.ensure_future(ConcurrentProvider(server, "m", cells, 1).call(request()))
+        server, states = Server(seconds=500.0), LocalAtomicMap[RunningRequests](clock)
+        first = asyncio.ensure_future(ConcurrentProvider(server, "m", states, 1).call(request()))
         await asyncio.sleep(60)  # longer than a lease
         with pytest.raises(NoPlace, match="concurrent_requests"):
-            await ConcurrentProvider(server, "m", cells, 1).call(request())
+            await ConcurrentProvider(server, "m", states, 1).call(request())
         first.cancel()
         await asyncio.wait([first])
         server.seconds = 1.0
-        await ConcurrentProvider(server, "m", cells, 1).call(request())
+        await ConcurrentProvider(server, "m", states, 1).call(request())
         assert len(server.calls) == 2
 
     virtually(go)
@@ -311,8 +311,8 @@ def test_a_reply_that_survives_ends_only_a_limit_that_was_learned_from_cuts(at_o
 def test_workers_go_one_after_the_other_at_the_rate_that_is_set() -> None:
     async def go() -> None:
         server, waits = Server(), list[float]()
-        cells: LocalCells[LineState] = LocalCells(clock)
-        providers = [LimitedProvider(server, "m", cells, Rates(60.0), waits.append) for _ in range(20)]
+        states: LocalAtomicMap[LineState] = LocalAtomicMap(clock)
+        providers = [LimitedProvider(server, "m", states, Rates(60.0), waits.append) for _ in range(20)]
         await asyncio.gather(*(provider.call(request()) for provider in providers))
         gaps = [later - one for one, later in pairwise(server.calls)]
         assert sum(gap < 0.99 for gap in gaps) <= 2, "but for a short burst a second apart"
@@ -326,7 +326,7 @@ def test_tokens_are_limited_and_what_was_not_used_comes_back() -> None:
     async def go() -> None:
         server = Server(seconds=0.0)
         provider = LimitedProvider(
-            server, "m", LocalCells(clock), Rates(tokens_per_minute=6_000.0), lambda wait: None
+            server, "m", LocalAtomicMap(clock), Rates(tokens_per_minute=6_000.0), lambda wait: None
         )
         for _ in range(30):  # 100 tokens each, at 100 a second
             await provider.call(request())
@@ -346,10 +346,10 @@ def test_no_crowd_starts_when_a_window_opens_again() -> None:
             return None
 
         server = Server(answer, seconds=0.1)
-        cells: LocalCells[LineState] = LocalCells(clock)
+        states: LocalAtomicMap[LineState] = LocalAtomicMap(clock)
 
         async def worker(number: int) -> None:
-            provider = LimitedProvider(server, "m", cells, Rates(), lambda wait: None)
+            provider = LimitedProvider(server, "m", states, Rates(), lambda wait: None)
             await asyncio.sleep(5 + number * 0.2)
             for _ in range(3):
                 try:
@@ -369,7 +369,7 @@ def test_no_crowd_starts_when_a_window_opens_again() -> None:
 def test_a_line_that_is_too_long_is_left_with_the_slot() -> None:
     async def go() -> None:
         server = Server()
-        provider = LimitedProvider(server, "m", LocalCells(clock), Rates(1.0), lambda wait: None)
+        provider = LimitedProvider(server, "m", LocalAtomicMap(clock), Rates(1.0), lambda wait: None)
         await provider.call(request())
         for _ in range(10):
             with pytest.raises(LineTooLong):
@@ -384,7 +384,7 @@ def test_a_line_that_is_too_long_is_left_with_the_slot() -> None:
 def test_tasks_that_look_at_a_closed_line_do_not_keep_it_closed() -> None:
     async def go() -> None:
         server = Server(lambda now: None if now else CallFailed(Failure.RATE_LIMITED, "429", retry_after=60))
-        provider = LimitedProvider(server, "m", LocalCells(clock), Rates(), lambda wait: None)
+        provider = LimitedProvider(server, "m", LocalAtomicMap(clock), Rates(), lambda wait: None)
         with pytest.raises(CallFailed):
             await provider.call(request())
         began = server.calls[0]
@@ -465,10 +465,10 @@ def test_a_process_alone_goes_by_its_own_breaker() -> None:
 
     async def go() -> None:
         told: list[bool] = []
-        shared: LocalCells[BreakerState] = LocalCells(gone)
-        cells = FallbackCells(shared, LocalCells(clock), told.append)
+        shared: LocalAtomicMap[BreakerState] = LocalAtomicMap(gone)
+        states = FallbackAtomicMap(shared, LocalAtomicMap(clock), told.append)
         server = Server(lambda now: CallFailed(Failure.TIMEOUT, "late"))
-        provider = BreakingProvider(server, "m", cells, LIMITS)
+        provider = BreakingProvider(server, "m", states, LIMITS)
         for _ in range(LIMITS.threshold):
             with pytest.raises(CallFailed):
                 await provider.call(request())

@@ -10,9 +10,9 @@ from codeconvoy.workers.llm.provider import CallFailed, Failure, Forwarded, Repl
 from codeconvoy.workers.llm.proxy.waits import WAIT_SECONDS, Waits
 from codeconvoy.workers.llm.safeguards.breaker import OPEN_SECONDS, BreakerLimits, BreakingProvider
 from codeconvoy.workers.llm.safeguards.concurrency import ConcurrentProvider
-from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, Rates, take_place, told
+from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, Rates, adapt_rate, take_place
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
-from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
+from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 from tests.support.scripted_provider import USAGE, clock, request, virtually
 
 REFUSALS = {
@@ -78,11 +78,13 @@ def alone(vendor):
 
 
 def in_a_fleet(vendor, requests_per_minute=0):
-    concurrent = ConcurrentProvider(vendor, "m", LocalCells(clock), 0)
+    concurrent = ConcurrentProvider(vendor, "m", LocalAtomicMap(clock), 0)
     limited = LimitedProvider(
-        concurrent, "m", LocalCells(clock), Rates(requests_per_minute), lambda wait: None
+        concurrent, "m", LocalAtomicMap(clock), Rates(requests_per_minute), lambda wait: None
     )
-    chain = RetryingProvider(BreakingProvider(limited, "m", LocalCells(clock), BreakerLimits()), attempts=1)
+    chain = RetryingProvider(
+        BreakingProvider(limited, "m", LocalAtomicMap(clock), BreakerLimits()), attempts=1
+    )
     return lambda call: Waits("vendor", WAIT_SECONDS).call(chain, call, call.forwarded.receiver)
 
 
@@ -145,5 +147,5 @@ def test_the_line_closes_and_slows_once_half_of_the_requests_get_a_429():
         state, _ = take_place(state, 100.0, rates, 0)
     for _ in range(5):
         assert (state.closed_until, state.share) == (0, 1)
-        state, _ = told(state, 100.1, limited=True, retry_after=20.0)
+        state, _ = adapt_rate(state, 100.1, limited=True, retry_after=20.0)
     assert (state.closed_until, state.share) == (120.1, 0.5)

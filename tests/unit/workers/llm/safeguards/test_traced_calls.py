@@ -18,7 +18,7 @@ from codeconvoy.workers.llm.safeguards.breaker import (
 )
 from codeconvoy.workers.llm.safeguards.chain import Chain, Switch
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider
-from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
+from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 from codeconvoy.workers.llm.safeguards.traced import TracedProvider, WatchedProvider
 from tests.support.llm_server import ModelServer, status
 from tests.support.llm_shapes import Said
@@ -100,8 +100,8 @@ def test_kept_replies_and_models_that_are_left_alone_are_events_of_the_task() ->
     async def go() -> None:
         server = Server(lambda now: CallFailed(Failure.SERVER, "500") if now > 5 else None)
         traced = TracedProvider(server, "", spans.tracing)
-        cells: LocalCells[BreakerState] = LocalCells(asyncio.get_running_loop().time)
-        breaking = BreakingProvider(traced, "b", cells, BreakerLimits(threshold=1))
+        states: LocalAtomicMap[BreakerState] = LocalAtomicMap(asyncio.get_running_loop().time)
+        breaking = BreakingProvider(traced, "b", states, BreakerLimits(threshold=1))
         watched = WatchedProvider(breaking, spans.tracing)
         metrics = ModelMetrics(CollectorRegistry())
         provider = RecordedProvider(watched, "p:m", MemoryReplies(), metrics, spans.tracing)

@@ -15,7 +15,7 @@ from codeconvoy.workers.llm.providers import http_errors
 from codeconvoy.workers.llm.providers.http_errors import status_failure
 from codeconvoy.workers.llm.providers.usage_limits import SHORTEST_WAIT, UNKNOWN_WAIT, reported_limit_seconds
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
-from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
+from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitedProvider, UsageLimitReached, UsageLimits
 from tests.support.scripted_provider import Server, clock, request, virtually
 
@@ -81,7 +81,7 @@ def test_one_request_finds_a_limit_and_the_next_is_sent_at_its_end():
             sent.append(now)
             return status_failure("server", 429, {"retry-after": "3600"}, {}, "") if now < 3_600 else None
 
-        limits = UsageLimits(LocalCells(clock), lambda: 1000 * NOW)
+        limits = UsageLimits(LocalAtomicMap(clock), lambda: 1000 * NOW)
         provider = UsageLimitedProvider(RetryingProvider(Server(fault)), ROLE, limits)
         end = datetime.fromtimestamp(NOW + 3_600, UTC).astimezone()
         while True:

@@ -31,7 +31,7 @@ PROCESSES = 4
 
 
 class Count(msgspec.Struct, frozen=True, array_like=True):
-    """How often a cell was changed."""
+    """How often a value was changed."""
 
     number: int = 0
 

@@ -156,13 +156,11 @@ def _price_by_name(model: str) -> ListPrice | None:
     for listed in (name, _PRICED_AS.get(_DATE_OR_WINDOW.sub("", name), name)):
         with suppress(LookupError):
             return ListPrice(calc_price(Usage(), listed, provider_id=vendor).model_price)
-    family = [
-        listed_model for listed_model in _models_of(vendor) if _family(listed_model.id) == _family(name)
-    ]
+    family = [entry for entry in _models_of(vendor) if _family(entry.id) == _family(name)]
     if not family:
         return dearest_price(vendor, model)
-    newest = max(_version(listed_model.id) for listed_model in family)
-    return _dearest((listed_model for listed_model in family if _version(listed_model.id) == newest), model)
+    newest = max(_version(entry.id) for entry in family)
+    return _dearest((entry for entry in family if _version(entry.id) == newest), model)
 
 
 def budget_price(role: Role) -> Price:

@@ -194,8 +194,8 @@ class AgentCalls:
                     raise
                 on_web = ""
                 reply = await self._whole_reply(self._read(http, json.dumps(plain).encode()), receiver)
-        except BadInput as bad:
-            return receiver.refuse(not_found(api, str(bad)))
+        except BadInput as bad_input:
+            return receiver.refuse(not_found(api, str(bad_input)))
         except (AgentError, Unavailable) as error:
             if on_web and isinstance(error, OverBudget):  # the rest may pay for many ordinary calls
                 return receiver.refuse(invalid(api, f"{on_web} may cost more than is left of the budget"))

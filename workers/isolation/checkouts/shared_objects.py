@@ -53,7 +53,6 @@ class SharedObjects:
         self.repo = pygit2.Repository(str(self.directory), RepositoryOpenFlag.BARE)
 
     def read(self, blob: str) -> bytes:
-        """Return the content of a blob."""
         return self.repo[blob].read_raw()
 
     def copy_tags(self, source: pygit2.Repository) -> Mapping[str, str]:

@@ -128,7 +128,7 @@ def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -
 def _resolve(
     clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry], labels: Mapping[str, str]
 ) -> None:
-    """Decide what a file holds that can't be merged: both sides between markers, or else the others'."""
+    """Choose the content of a conflicting file: both sides between markers, or else that of the others."""
     path, sides = clash.path, clash.sides
     move.conflicts[path] = clash.reason
     if sides is not None and sides.ours is not None and sides.theirs is not None:

@@ -70,7 +70,7 @@ class Reads:
     """Inode and access time of each file of the snapshot, when it was looked at last."""
 
     def watch(self, files: Mapping[str, os.stat_result]) -> None:
-        """Take files for unread, as they are now."""
+        """Mark files as unread in their present state."""
         self._known |= {path: (status.st_ino, status.st_atime_ns) for path, status in files.items()}
 
     def watch_new(self, files: Mapping[str, os.stat_result], among: Container[str]) -> None:

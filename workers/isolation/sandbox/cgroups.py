@@ -30,7 +30,7 @@ class ControlGroup:
 
     @property
     def procs(self) -> Path:
-        """The file that a process joins by."""
+        """The file to which a process writes its id to join the group."""
         return self.path / "cgroup.procs"
 
     def kill(self) -> None:

@@ -50,7 +50,6 @@ class ContentFile:
         return self._stored[blob] if blob in self._stored else self._places[blob][1]
 
     def read(self, blob: str) -> bytes:
-        """Return the content of a blob."""
         if blob in self._stored:
             return self._load(blob)
         offset, length = self._places[blob]

@@ -29,7 +29,6 @@ class Directory:
         self._owner = os.fstat(self._root)
 
     def close(self) -> None:
-        """Close it."""
         os.close(self._root)
 
     def __enter__(self) -> "Directory":

@@ -32,7 +32,7 @@ class Forwarding:
     """The ways out of a sandbox. Close it before the sandbox."""
 
     def __init__(self, sandbox: Sandbox, vendors: Collection[str] = ()) -> None:
-        """Nothing is let through yet. `vendors` are the URLs of model servers that an agent calls itself."""
+        """`vendors` are the URLs of model servers that an agent calls directly."""
         self._vendors = tuple(map(WebOrigin.of, vendors))
         self._sandbox = sandbox
         self._servers: list[asyncio.Server] = []

@@ -263,7 +263,7 @@ def test_the_documented_answers_are_answers() -> None:
         ({"text": "words"}, "neither a block"),
         ({"approved": True}, "must be edits"),
         ({}, "has none of"),
-        ([], "no answer"),
+        ([], "not a valid answer"),
     ],
 )
 def test_what_is_no_answer_is_refused_with_the_reason(answer: object, reason: str) -> None:

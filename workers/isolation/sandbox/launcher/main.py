@@ -105,7 +105,7 @@ class _Watch:
     """The limits of a running command that the kernel does not enforce."""
 
     def __init__(self, plan: LaunchPlan, written: int, held: Collection[str]) -> None:
-        """Watch those that are not `held`; `written` is a descriptor of the file system it writes to."""
+        """Watch the limits that are not `held`. `written` is a descriptor of the command's file system."""
         self._plan, self._written = plan, written
         self._limits = {"memory", "processes"} - set(held)
         self._filled = self._bytes_in_files()
@@ -179,7 +179,7 @@ _SIGNALS = (signal.SIGCHLD, signal.SIGTERM, *INTERRUPTS)
 
 
 def _run(plan: LaunchPlan, command: list[str]) -> int:
-    """Start the child, do for it what only a process outside can, and wait for its end."""
+    """Start the child, serve its requests from outside the sandbox, and wait for its end."""
     child = _Child(plan, command)
     child.wait_until_asked()
     root = f"/proc/{child.pid}/root" if plan.namespaces else ""

@@ -29,14 +29,14 @@ def test_an_undeclared_program_is_not_on_the_path(program):
 @pytest.mark.sandbox
 @policies
 def test_a_sandbox_does_not_run_an_undeclared_program(policy):
-    assert b"no marker" in node_in_sandbox(policy)
+    assert "no marker" in node_in_sandbox(policy)
 
 
 @pytest.mark.node
 @pytest.mark.sandbox
 @policies
 def test_a_sandbox_runs_a_declared_program(policy):
-    assert shutil.which("node") and node_in_sandbox(policy) == b"42\n"
+    assert shutil.which("node") and node_in_sandbox(policy) == "42"
 
 
 def test_a_fixture_brings_its_marker(request, redis_url):

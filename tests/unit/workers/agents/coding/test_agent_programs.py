@@ -175,7 +175,8 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
 
     async def run() -> Ended:
         async with await open_sandbox(Limits(), SandboxPolicy(find_toolchains(os.environ))) as sandbox:
-            checkout, calls = SimpleNamespace(tree=SimpleNamespace(shared=())), SimpleNamespace(failure=None)
+            checkout = SimpleNamespace(tree=SimpleNamespace(shared=()))
+            calls = SimpleNamespace(failure=None, recent_requests=[])
             agent = AgentRun(
                 program=coding_agent(own, KEYS)[0],
                 task=contexts.edit().task,

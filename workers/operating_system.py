@@ -23,7 +23,7 @@ def container_remedy() -> str:
     if system == "linux":
         return ""
     if system == "win32":
-        return "Run convoy in WSL 2, there also as `convoy container …`, or in a dev container"
+        return "Run convoy in WSL 2 (`convoy container …` works there too) or in a dev container"
     return "Put `container` before the command, as in `convoy container run …`; it needs podman or Docker"
 
 

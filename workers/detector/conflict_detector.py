@@ -88,13 +88,13 @@ class Detector(FoldConsumer[Workspace]):
             try:
                 yield Outgoing(self._topics.events, key, self._codec.encode(event))
             except Unencodable as error:
-                logger.error("left out %s about %.200a: %s", event.event_type, key, error)
+                logger.error("dropped event %s for %.200a: %s", event.event_type, key, error)
 
     def _fact(self, fact: JobFact) -> list[Outgoing]:
         try:
             value = self._codec.encode(fact)
         except TooLarge as error:
-            logger.error("shortened %s to job %s: %s", type(fact.payload).__name__, fact.job_id, error)
+            logger.error("shortened %s for job %s: %s", type(fact.payload).__name__, fact.job_id, error)
             value = self._codec.encode(shortened(fact))
         return [Outgoing(self._topics.jobs, fact.job_id, value)]
 
@@ -102,5 +102,5 @@ class Detector(FoldConsumer[Workspace]):
         try:
             return [Outgoing(self._topics.tasks(task.role), lane_of(task), self._codec.encode(task))]
         except (Unencodable, BadInput) as error:
-            logger.error("left out the merge of task %s: %s", task.task_id, error)
+            logger.error("dropped merge task %s: %s", task.task_id, error)
             return []

@@ -130,7 +130,7 @@ def check_name_free(source: Source, branch: str) -> None:
         if other.startswith(f"{full}/") or full.startswith(f"{other}/"):
             beside = other.removeprefix("refs/heads/")
             reason = (
-                f"{branch!a} can't be written: {beside!a} is there, and one would be a directory of the other"
+                f"{branch!a} can't be written: {beside!a} exists, and one would be a directory of the other"
             )
             raise BadInput("branch", reason, "Choose another branch")
 

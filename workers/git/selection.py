@@ -130,7 +130,7 @@ def match(
         raise BadInput("exclude", "it excludes every file that the globs match", "Narrow it")
     wanted = dict.fromkeys(matched, "") | named
     if len(wanted) > MAX_FILES_PER_JOB:
-        reason = f"{len(wanted)} files are more than {MAX_FILES_PER_JOB}"
+        reason = f"{len(wanted)} files exceed the limit of {MAX_FILES_PER_JOB}"
         raise BadInput("files", reason, "Narrow the globs, or make several jobs of it")
     return dict(sorted(wanted.items()))
 
@@ -229,7 +229,7 @@ def _checked(content: bytes) -> bytes:
 def _check_creatable(path: str, files: Files) -> None:
     """A path can be made only if nothing else is in its way, and it is no glob."""
     if "*" in path or "?" in path:
-        raise Unfit("names no file, and globs belong into `files`")
+        raise Unfit("names no file, and globs belong in `files`")
     parts = path.split("/")
     for depth in range(1, len(parts)):
         if (above := "/".join(parts[:depth])) in files:

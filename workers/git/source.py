@@ -106,7 +106,7 @@ def locate(repository: str) -> Local | Remote:
         if _SCP_LIKE.match(repository) and not os.path.exists(repository):
             if _WINDOWS.match(repository):
                 remedy = "Give its path on the machine of the git workers, such as /mnt/c/code"
-                raise BadInput("repository", f"{repository!r} is a path of Windows", remedy)
+                raise BadInput("repository", f"{repository!r} is a Windows path", remedy)
             return Remote(repository)
         return Local(Path(os.path.expanduser(repository)))
     parts = _split_url(repository)
@@ -114,7 +114,7 @@ def locate(repository: str) -> Local | Remote:
         # Taken as a path: a fetch or push between local repositories would run the target's hooks.
         return Local(Path(unquote(parts.path)))
     if scheme.lower() not in _SCHEMES:
-        raise BadInput("repository", f"{scheme}:// is not a scheme that is used here", _use_schemes())
+        raise BadInput("repository", f"{scheme}:// is not a supported scheme", _use_schemes())
     if not parts.hostname or parts.hostname.startswith("-"):
         raise BadInput("repository", "the URL names no host", _use_schemes())
     if parts.password is not None or PATTERN_REDACTOR(repository) != repository:
@@ -165,7 +165,7 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
         repo, commit = _open_mirror(location.url, ref, cache)
         opened = repo
     if commit is None:
-        raise BadInput("ref", f"{ref!r} is no commit of this repository", _similar(repo, ref))
+        raise BadInput("ref", f"{ref!r} is not a commit of this repository", _similar(repo, ref))
     return Source(repo, commit, location, opened)
 
 

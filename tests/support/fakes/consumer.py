@@ -122,7 +122,7 @@ class MemoryConsumer(Consumer):
         self._see_alive()
         # A partition that was taken away meanwhile may be assigned again: these offsets are older.
         if losses != self._losses or not self._joined or not offsets.keys() <= self._positions.keys():
-            raise Fenced("a partition was taken away from this consumer")
+            raise Fenced("a partition was revoked from this consumer")
         broker = self._process.broker
         broken = broker.breaks_after(self.client_id, 1)
         if broken != 0:

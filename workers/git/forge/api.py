@@ -211,7 +211,7 @@ class ForgeApi(GitHubAPI):
             status = error.status_code
             reason = f"{host.url} answered {request} with HTTP {status:d}: {self._quote(error)}"
             if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-                raise Unavailable(SERVICE, reason, "Wait until it works again") from error
+                raise Unavailable(SERVICE, reason, "Try again later") from error
             remedy = _REMEDIES.get(status, "Correct the cause").format(host.token_source)
             raise ForgeRefusal(status, reason, remedy) from error
         except httpx2.HTTPError as error:
@@ -234,7 +234,7 @@ _REMEDIES: Mapping[int, str] = {
 
 
 def _missing_log(reason: str) -> str:
-    logger.warning("going on without the log of a failed check: %s", reason)
+    logger.warning("continuing without the log of a failed check: %s", reason)
     return f"The log can't be read: {reason}"
 
 

@@ -173,7 +173,7 @@ class RestForge(Forge):
             await self._api.read(f"/repos/{one}", RepositoryJson) for one in (self.repository, head)
         ]
         if other.full_name != own.full_name and not (other.fork or own.fork):
-            reason = f"{head} is no fork of {own.full_name}"
+            reason = f"{head} is not a fork of {own.full_name}"
             raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
 
     @override

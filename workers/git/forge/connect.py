@@ -43,5 +43,5 @@ def require_host(url: str, environment: Mapping[str, str], host_name: HostName |
             "For GitLab, set GITLAB_TOKEN, and GITLAB_HOST if it is self-managed; for Gitea, "
             "GITEA_INSTANCE_URL and GITEA_TOKEN; for GitHub Enterprise, run `gh auth login`"
         )
-        raise BadInput("pull_request.remote", f"{without_login(url)} is on no known forge", remedy)
+        raise BadInput("pull_request.remote", f"{without_login(url)} is not on a known forge", remedy)
     return host

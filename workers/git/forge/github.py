@@ -159,12 +159,12 @@ class GitHubForge(RestForge):
             if "RATE_LIMITED" in kinds:
                 raise Unavailable(SERVICE, said, "Wait", retry_within=SECONDARY_LIMIT_SECONDS)
             if kinds <= _OUTAGES:
-                raise Unavailable(SERVICE, f"GitHub has failed: {said}", "Wait until it works again")
+                raise Unavailable(SERVICE, f"GitHub failed: {said}", "Try again later")
             if kinds & _NO_RIGHT:
                 raise ForgeRefusal(
-                    HTTPStatus.FORBIDDEN, f"GitHub has refused: {said}", "Check the token's rights"
+                    HTTPStatus.FORBIDDEN, f"GitHub refused the request: {said}", "Check the token's rights"
                 )
             raise ForgeRefusal(
-                HTTPStatus.UNPROCESSABLE_ENTITY, f"GitHub has refused: {said}", "Correct the cause"
+                HTTPStatus.UNPROCESSABLE_ENTITY, f"GitHub refused the request: {said}", "Correct the cause"
             )
         return reply.data

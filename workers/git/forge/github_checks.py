@@ -106,7 +106,7 @@ class GitHubChecks:
                 for one in statuses
                 if one.state in ("failure", "error")
             ]
-        with skipping("check runs of other apps than GitHub Actions", skipped):
+        with skipping("check runs of apps other than GitHub Actions", skipped):
             return found + await self._failed_check_runs(commit, skipped)
         with skipping("jobs of GitHub Actions", skipped):  # a fine-grained token can't read check runs
             found += await self._failed_jobs(commit, skipped)

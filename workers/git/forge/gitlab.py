@@ -160,7 +160,7 @@ class GitLabForge(Forge):
         if head != self.repository:
             own, other = [await self._api.read(_path_of(one), _Project) for one in (self.repository, head)]
             if other.id != own.id and not (other.forked_from_project or own.forked_from_project):
-                reason = f"{head} is no fork of {self.repository}"
+                reason = f"{head} is not a fork of {self.repository}"
                 raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
         # git may push with the key of another user. An administrator has access without being a member.
         user, member = await self._api.read("/user", _User), None

@@ -214,7 +214,7 @@ def _token_of_gh(host: str, environment: Mapping[str, str]) -> str:
     try:
         done = run_program([program, "auth", "token", f"--hostname={host}"], _GH_SECONDS, environment=own)
     except OSError as error:
-        reason = f"`gh auth token` has failed: {type(error.__cause__ or error).__name__}"
+        reason = f"`gh auth token` failed: {type(error.__cause__ or error).__name__}"
         raise BadInput("pull_request", reason, "Unlock its keyring, or set GH_TOKEN") from error
     return "" if done.status else done.stdout.decode(errors="replace").strip()
 
@@ -225,7 +225,9 @@ def _checked(host: ForgeHost) -> ForgeHost:
     except Unavailable as error:  # a job would wait for a command that may never work
         raise BadInput(host.token_source, error.reason, error.remedy) from error
     if not _TOKEN.fullmatch(token):  # the HTTP client's own error would quote it
-        raise BadInput(host.token_source, "the token holds spaces or other than ASCII", "Copy it again")
+        raise BadInput(
+            host.token_source, "the token contains spaces or non-ASCII characters", "Copy it again"
+        )
     return host
 
 

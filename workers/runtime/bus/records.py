@@ -28,7 +28,9 @@ def decoded(codec: Codec, record: Record, kind: type[R]) -> R:
     value = codec.decode(record.value, kind)
     own = key_of(value)
     if own != record.key:
-        raise Undecodable(Flaw.WRONG_TYPES, f"its key is {record.key[:200]!r}, and it is about {own[:200]!r}")
+        raise Undecodable(
+            Flaw.WRONG_TYPES, f"its key is {record.key[:200]!r}, but its value belongs to {own[:200]!r}"
+        )
     return value
 
 

@@ -70,7 +70,7 @@ class Committer:
                     self._is_refused = False
             except (Fenced, Unavailable) as refused:
                 if not self._is_refused:  # it is tried each beat
-                    logger.info("offsets are committed later: %s", refused)
+                    logger.info("failed to commit offsets, will retry: %s", refused)
                 self._is_refused = True
                 for number in moved:
                     self.touch(number)
@@ -81,4 +81,4 @@ class Committer:
         try:
             await self._attempts.strike_out(ended)
         except Unavailable as away:
-            logger.warning("%s tasks stay noted as begun: %s", len(ended), away)
+            logger.warning("failed to clear the start marks of %s tasks: %s", len(ended), away)

@@ -157,7 +157,7 @@ class FoldEngine(Generic[S]):
                 # The broker had lost the last records, and has new ones at their offsets by now.
                 await self._states.discard(record.partition)
                 raise PartitionLost(
-                    f"{partition.at}: offset {record.offset} holds another record than before"
+                    f"{partition.at}: offset {record.offset} holds a different record than before"
                 )
         wanted: dict[int, dict[str, list[Record]]] = {number: {} for number in mine}
         for number, some in mine.items():

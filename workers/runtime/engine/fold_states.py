@@ -129,7 +129,7 @@ class FoldStates(Generic[S]):
     async def _check(self, partition: Partition) -> None:
         (mark,) = await self.read(partition, (LIVE,))
         if partition.is_marked and mark is None:  # Redis came back from a snapshot of an earlier moment
-            raise PartitionLost(f"{partition.at}: its state is not live any more")
+            raise PartitionLost(f"{partition.at}: its state is no longer live")
 
     async def store(self, batches: Mapping[int, Batch[S]]) -> None:
         """Store the states and the next offsets in one request, and then give the changes to the observer."""

@@ -107,7 +107,7 @@ class HeldLeases:
                 if claim.is_granted and claim.tasks:
                     await self._renew(claim)
         except Unavailable as away:
-            logger.debug("leases are renewed later: %s", away)
+            logger.debug("failed to renew leases, will retry: %s", away)
         self._claims = [claim for claim in self._claims if claim.tasks]
 
     async def _release_ended(self, claim: _Claim) -> None:
@@ -174,7 +174,7 @@ class AwaitedLeases:
             self._is_unavailable = False
         except Unavailable as away:
             if not self._is_unavailable:
-                logger.warning("tasks wait until the leases of their partitions can be read: %s", away)
+                logger.warning("failed to read leases, holding back the tasks of new partitions: %s", away)
             self._is_unavailable = True
         if is_freed:
             self._freed()

@@ -81,8 +81,8 @@ class Health:
             return (self.failure,)
         now, found = self.clock(), []
         if self.is_hanging:
-            found.append(f"the loop has not turned for {now - self.turned_at:.0f} s")
+            found.append(f"the loop has been blocked for {now - self.turned_at:.0f} s")
         if self.behind and now - self.progressed_at > self.progress_limit:
-            why = f": {self.interruption}" if self.interruption else " though there is work"
+            why = f": {self.interruption}" if self.interruption else " although work is pending"
             found.append(f"no progress for {now - self.progressed_at:.0f} s{why}")
         return tuple(found)

@@ -24,8 +24,8 @@ class Families:
         self.records = counter("records", "Records handled")
         self.dead_letters = counter("dead_letters", "Records that could not be handled")
         self.rebalances = counter("rebalances", "Assignments and revocations of partitions")
-        self.stopped = gauge("stopped_partitions", "Partitions that stand at a record that can't be read")
-        self.lag = gauge("lag_records", "Records of the topic behind the last one read")
+        self.stopped = gauge("stopped_partitions", "Partitions that are stopped at an unreadable record")
+        self.lag = gauge("lag_records", "Records of the topic that have not been read yet")
         self.commit_seconds = Histogram(
             "convoy_commit_seconds",
             "Seconds to write the outputs and states of a batch",

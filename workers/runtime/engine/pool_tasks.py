@@ -118,7 +118,7 @@ class PoolTasks:
             if isinstance(error, asyncio.CancelledError) and _is_cancelled():
                 raise
             # A handler's bug must not hold its partition: the record is kept as a dead letter.
-            logger.exception("a task failed in an unforeseen way")
+            logger.exception("a task failed with an unexpected error")
             return self._give_up(delivery, "poison", f"{type(error).__name__}: {error}")
         return outputs
 
@@ -128,7 +128,7 @@ class PoolTasks:
             try:
                 await self._attempts.note(delivery.at, delivery.attempt)
             except Unavailable as away:
-                logger.warning("%s stays noted as begun alone: %s", delivery.at, away)
+                logger.warning("failed to record that task %s no longer runs alone: %s", delivery.at, away)
 
     async def _write(self, delivery: Delivery, outputs: Sequence[Outgoing]) -> None:
         """Write the outputs of a task, unless its partition was taken away and it has no lease."""
@@ -166,7 +166,7 @@ class PoolTasks:
             delay = min(delay, why.retry_within)
         delivery.retries += 1
         self._lanes.again(lane, asyncio.get_running_loop().time() + delay)
-        logger.warning("a task waits %.0f s: %s", delay, why)
+        logger.warning("retrying the task in %.0f s: %s", delay, why)
 
     def _stop_partition(self, delivery: Delivery, undecodable: Undecodable) -> Sequence[Delivery]:
         """Stop at a record that a later version may read. Return the deliveries behind it, which are dropped

@@ -123,7 +123,7 @@ class Sharing:
             try:
                 others = await self._loads.exchange(self._worker, load)
             except Unavailable as away:  # without Redis there would be no leases either
-                logger.debug("the load is reported later: %s", away)
+                logger.debug("failed to report the load, will retry: %s", away)
             else:
                 if should_leave(load, others) and self._lanes.is_full:
                     return

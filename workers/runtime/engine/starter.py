@@ -82,7 +82,7 @@ class Starter:
                 [delivery.at for delivery in noted if not delivery.attempt.is_suspect]
             )
         except Unavailable as away:
-            logger.warning("%s tasks stay noted as begun: %s", len(noted), away)
+            logger.warning("failed to clear the start marks of %s tasks: %s", len(noted), away)
 
     async def _note_all(self) -> None:
         while self._chosen:
@@ -123,7 +123,9 @@ class Starter:
         elif held.deaths >= self._deaths:
             self._give_up(lane, held)
         elif held.is_suspect:
-            logger.warning("partition %s, offset %s ran when processes died: it runs alone now", *delivery.at)
+            logger.warning(
+                "running partition %s, offset %s alone: it was in flight during crashes", *delivery.at
+            )
             self._lanes.suspect(lane, held)
             self.start()
         else:

@@ -53,7 +53,7 @@ class Stops:
         try:
             points = await self._marks.read()
         except Unavailable as away:  # the other partitions go on, and their tasks
-            logger.warning("skipped records are looked for later: %s", away)
+            logger.warning("failed to look for skipped records, will retry: %s", away)
             return {}
         found = {at: n for at, n in self._offsets.items() if (at.topic, at.partition, n) in points}
         for at in found:

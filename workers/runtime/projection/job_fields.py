@@ -175,7 +175,7 @@ def _job(job_id: str, raw: bytes, values: Sequence[bytes | None], tasks: int) ->
     }
     rest = [value for value in values[len(_PARTS) :] if value is not None]
     if len(rest) < len(values) - len(_PARTS):
-        raise TornState(f"of job {job_id!r} something is missing")
+        raise TornState(f"the stored state of job {job_id!r} is incomplete")
     job = JobState(**{field.name: getattr(header, field.name) for field in _OWN}, **parts)
     return restored(job, map(_TASKS.decode, rest[:tasks]), map(_UNITS.decode, rest[tasks:]))
 

@@ -41,6 +41,6 @@ class RecordReader:
                 return None
             raise
         if not records:
-            reason = f"{topic}/{at.partition} gave no record within {READ_SECONDS:.0f} s"
+            reason = f"{topic}/{at.partition} returned no record within {READ_SECONDS:.0f} s"
             raise Unavailable("broker", reason, "See `convoy doctor`")
         return records[0] if records[0].offset == offset else None

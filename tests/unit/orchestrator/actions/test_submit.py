@@ -122,7 +122,7 @@ def test_a_branch_that_can_t_be_written_is_refused(place: Path) -> None:
     for branch, tree in (("main", "repo"), ("side", "linked")):
         assert refusal(place, branch).reason == f"{branch!r} is checked out in {place / tree}"
     git(place / "repo", "branch", "convoy")
-    assert "'convoy' is there" in refusal(place, "").reason
+    assert "'convoy' exists" in refusal(place, "").reason
 
 
 def test_a_branch_that_can_take_the_result_is_no_problem(place: Path) -> None:

@@ -87,7 +87,7 @@ def test_a_job_comes_back_as_it_was_stored() -> None:
     assert next_wait(loaded) == next_wait(world.state)
     assert load({}) == JobState(job_id=JOB)
     one = next(name for name in fields if name.startswith("k:"))
-    with pytest.raises(TornState, match="something is missing"):
+    with pytest.raises(TornState, match="is incomplete"):
         load({name: value for name, value in fields.items() if name != one})
 
 

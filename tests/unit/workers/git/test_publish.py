@@ -269,7 +269,7 @@ def test_a_branch_that_git_can_t_hold_beside_another_is_refused(
     assert "can't be written" in world.refused(PublishWork())
     refusal = GitWorld(repo, branch=branch).open("*.py")
     assert isinstance(refusal, Void)
-    assert f"{there!r} is there" in refusal.reason
+    assert f"{there!r} exists" in refusal.reason
 
 
 @pytest.mark.parametrize(

@@ -374,7 +374,7 @@ def test_a_ref_outside_of_branches_is_fetched_by_name(repo: Path, remote: AsRemo
     git(repo, "update-ref", "refs/pull/7/head", pull)
     git(repo, "checkout", "--quiet", "main")
     assert remote.open(repo, "refs/pull/7/head").commit == pull
-    with pytest.raises(BadInput, match="is no commit"):
+    with pytest.raises(BadInput, match="is not a commit"):
         remote.open(repo, "refs/pull/8/head")
 
 

@@ -165,7 +165,7 @@ class KafkaConsumer(Consumer):
                 return
             step = partial(self._is_confirmed, offsets)
             await asyncio.sleep(_SLICE_SECONDS)
-        raise Unavailable("Kafka", "a commit of offsets was not answered", "They are committed later")
+        raise Unavailable("Kafka", "an offset commit timed out", "It will be retried")
 
     @override
     async def seek(self, partition: TopicPartition, offset: int) -> None:
@@ -272,7 +272,7 @@ class KafkaConsumer(Consumer):
         # members it takes offsets from anybody. A partition may have been taken away and given back while
         # this call waited for the thread: its offsets are those of the earlier assignment.
         if losses != self._state.losses or not offsets.keys() <= self._state.starts.keys():
-            raise Fenced("a partition was taken away from this consumer")
+            raise Fenced("a partition was revoked from this consumer")
         if generation(self._consumer.consumer_group_metadata()) < 0:
             raise Fenced("this consumer is not in its group")
         for at, committed in offsets.items():
@@ -299,7 +299,7 @@ class KafkaConsumer(Consumer):
                 raise as_bus_error(error.args[0]) from error
             return False
         if {from_kafka(at): Committed(at.offset, at.metadata or "") for at in stored} != offsets:
-            raise Fenced("the group has not taken these offsets")
+            raise Fenced("the group did not accept these offsets")
         self._state.sent.update((at, {committed}) for at, committed in offsets.items())
         return True
 

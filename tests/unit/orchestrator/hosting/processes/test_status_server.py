@@ -83,7 +83,7 @@ def test_health_means_progress(server: StatusServer, health: Health, clock: Cloc
     assert status == 503
     assert json.loads(body) == {
         "healthy": False,
-        "problems": ["projector.workspaces: the loop has not turned for 31 s"],
+        "problems": ["projector.workspaces: the loop has been blocked for 31 s"],
         "hanging": ["projector"],
     }
     assert get(server, "/livez") == (status, body)
@@ -150,7 +150,7 @@ def test_a_probe_adds_up_the_engines_of_a_component(server: StatusServer, clock:
     clock.now = 31.0
     found = asyncio.run(probe(server.port))
     assert found is not None and found.hanging == ("projector",)
-    assert found.problems == ("projector.workspaces: the loop has not turned for 31 s",)
+    assert found.problems == ("projector.workspaces: the loop has been blocked for 31 s",)
 
 
 def test_a_probe_asks_no_proxy(server: StatusServer, monkeypatch: pytest.MonkeyPatch) -> None:

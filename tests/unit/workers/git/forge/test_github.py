@@ -96,7 +96,7 @@ def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
     ask(stub, lambda forge: forge.set_body(pull, "New"))
     now = ask(stub, lambda forge: forge.pull_request(pull.number))
     assert (now.is_draft, now.body) == (False, "New")
-    with pytest.raises(BadInput, match="is no fork"):
+    with pytest.raises(BadInput, match="is not a fork"):
         ask(stub, lambda forge: forge.check_head(RepositoryName("other", "shop")))
 
 
@@ -388,7 +388,7 @@ def test_a_failed_query_is_not_taken_for_a_missing_right(stub):
     stub.failures = [Failure("/graphql", Reply(200, {"data": None, "errors": [one]})) for one in errors]
     with pytest.raises(Unavailable, match="Something went wrong"):
         feedback(stub, pull)
-    with pytest.raises(BadInput, match="GitHub has refused"):
+    with pytest.raises(BadInput, match="GitHub refused the request"):
         feedback(stub, pull)
     assert "may not read" in feedback(stub, pull).skipped[0]
 

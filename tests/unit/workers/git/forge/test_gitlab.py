@@ -96,7 +96,7 @@ def test_scopes_roles_and_forks_are_checked_without_writing(stub):
     ask(stub, lambda forge: forge.check_head(FORK))
     with pytest.raises(BadInput, match="role Developer"):
         ask(stub, lambda forge: forge.check_head(SHOP))
-    with pytest.raises(BadInput, match="is no fork"):
+    with pytest.raises(BadInput, match="is not a fork"):
         ask(stub, lambda forge: forge.check_head(RepositoryName("other", "shop")))
     with pytest.raises(BadInput, match=r"GITLAB_TOKEN: .*read_api.*scope `api`"):
         ask(stub, lambda forge: forge.check_access("main"))

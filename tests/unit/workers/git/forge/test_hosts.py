@@ -82,7 +82,7 @@ def test_the_token_of_another_github_is_not_for_github_com(named, url, api):
     [
         ("git@github.com:a/b", {}, "Set GH_TOKEN, or run `gh auth login`"),
         ("git@github.com:a/b", {"GH_TOKEN_COMMAND": "exit 3"}, "GH_TOKEN_COMMAND: .* status 3"),
-        ("git@github.com:a/b", {"GH_TOKEN": "one\ntwo"}, "the token holds spaces"),
+        ("git@github.com:a/b", {"GH_TOKEN": "one\ntwo"}, "the token contains spaces"),
         ("https://tea.invalid/a/b", {"GITEA_TOKEN": "t"}, "set GITEA_INSTANCE_URL=https://tea.invalid"),
         ("https://tea.invalid/a/b", {"GITEA_INSTANCE_URL": "tea.invalid"}, "Set GITEA_TOKEN"),
         ("https://tea.invalid/a/b", {"GH_HOST": "ftp://x"}, "GH_HOST: it is neither"),

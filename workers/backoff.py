@@ -48,7 +48,7 @@ async def poll(
         return await read()
 
     return await AsyncRetrying(
-        retry=retry_if_result(lambda found: found is None and clock() < deadline),
+        retry=retry_if_result(lambda value: value is None and clock() < deadline),
         wait=wait_exponential(*pauses),
         sleep=partial(sleep_unless, wake),
     )(attempt)

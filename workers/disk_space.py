@@ -25,23 +25,25 @@ T = TypeVar("T")
 def find_full_disk(folders: Iterable[Path]) -> DiskFull | None:
     """Return the error for the first folder whose disk has less than its reserve left."""
     for folder in folders:
-        if (about := _statvfs(folder)) is not None and (needed := lacking_reserve(about)):
+        if (stats := _statvfs(folder)) is not None and (needed := lacking_reserve(stats)):
             return DiskFull(f"the disk of {folder} is full, or nearly: less than {needed} free")
     return None
 
 
 def is_reserve_used_up(folders: Iterable[Path]) -> bool:
     """Return whether the disk of a folder has too little left even for running tasks."""
-    return any((about := _statvfs(one)) is not None and lacking_reserve(about, LAST_SHARE) for one in folders)
+    return any(
+        (stats := _statvfs(folder)) is not None and lacking_reserve(stats, LAST_SHARE) for folder in folders
+    )
 
 
-def lacking_reserve(about: os.statvfs_result, share: float = 1.0) -> str:
+def lacking_reserve(stats: os.statvfs_result, share: float = 1.0) -> str:
     """Name the (share of a) reserve that a disk lacks; empty if it has room. A total of 0: no limit."""
-    reserve = share * min(RESERVE_BYTES, RESERVE_SHARE * about.f_blocks * about.f_frsize)
-    if about.f_bavail * about.f_frsize < reserve:
+    reserve = share * min(RESERVE_BYTES, RESERVE_SHARE * stats.f_blocks * stats.f_frsize)
+    if stats.f_bavail * stats.f_frsize < reserve:
         return f"{reserve / 10**6:.3g} MB"
-    files = int(share * min(RESERVE_FILES, RESERVE_SHARE * about.f_files))
-    return f"{files:,} inodes" if about.f_favail < files else ""
+    files = int(share * min(RESERVE_FILES, RESERVE_SHARE * stats.f_files))
+    return f"{files:,} inodes" if stats.f_favail < files else ""
 
 
 async def retry_with_room(work: Callable[[], Awaitable[T]], folders: Sequence[Path]) -> T:
@@ -70,10 +72,10 @@ def _statvfs(folder: Path) -> os.statvfs_result | None:
     """Describe the file system that holds a folder, or will hold it. None if it is read-only or unknown."""
     for place in (folder, *folder.parents):
         try:
-            about = os.statvfs(place)
+            stats = os.statvfs(place)
         except FileNotFoundError:
             continue
         except OSError:
             return None
-        return None if about.f_flag & os.ST_RDONLY else about
+        return None if stats.f_flag & os.ST_RDONLY else stats
     return None

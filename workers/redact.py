@@ -156,12 +156,12 @@ def find_tokens(content: bytes) -> Iterator[bytes]:
         for spot in _spots(rule.needles, lowered):
             # In JSON, a token may follow an escape such as `\n`, whose letter would hide it.
             is_escaped = text[spot - 2 : spot - 1] == "\\"
-            found = (
+            match = (
                 rule.pattern.match(text[spot : spot + _MAX_TOKEN_CHARS])
                 if is_escaped
                 else rule.pattern.match(text, spot)
             )
-            if found and not _is_example(token := found[0].rstrip(" \t\r\n\"'\\,>|-")):
+            if match and not _is_example(token := match[0].rstrip(" \t\r\n\"'\\,>|-")):
                 yield token.encode("latin-1")
 
 
@@ -186,8 +186,8 @@ def url_secrets(url: str) -> frozenset[str]:
 
 def _ordered(secrets: Iterable[str]) -> tuple[str, ...]:
     """Return the spellings of secrets, the longest first: one may be a part of another."""
-    found = {spelling for secret in secrets for spelling in spellings(secret)}
-    return tuple(sorted(found, key=lambda spelling: (-len(spelling), spelling)))
+    all_spellings = {spelling for secret in secrets for spelling in spellings(secret)}
+    return tuple(sorted(all_spellings, key=lambda spelling: (-len(spelling), spelling)))
 
 
 def spellings(secret: str) -> frozenset[str]:
@@ -213,23 +213,23 @@ def _lowered(text: str) -> str:
 
 def _spots(needles: Sequence[str], lowered: str) -> list[int]:
     """Return the positions of the needles, in order."""
-    found = []
+    positions = []
     for needle in needles:
         at = lowered.find(needle)
         while at >= 0:
-            found.append(at)
+            positions.append(at)
             at = lowered.find(needle, at + 1)
-    return sorted(found)
+    return sorted(positions)
 
 
 def _struck(rule: _Rule, text: str, spots: Sequence[int]) -> str:
     """Remove a rule's matches at these positions."""
     parts, end = [], 0
     for spot in spots:
-        found = rule.pattern.match(text, spot) if spot >= end else None
-        if found is not None and rule.is_secret(found.groupdict().get("value") or ""):
-            parts += [text[end:spot], found["before"], MARK]
-            end = found.end()
+        match = rule.pattern.match(text, spot) if spot >= end else None
+        if match is not None and rule.is_secret(match.groupdict().get("value") or ""):
+            parts += [text[end:spot], match["before"], MARK]
+            end = match.end()
     return "".join((*parts, text[end:])) if parts else text
 
 

@@ -168,15 +168,15 @@ def _report_node(files: ProjectFiles, run: str, script: str) -> Reporting | None
 
 def _read_npm(settings: ToolSettings) -> None:
     """Read .npmrc, which pnpm and Yarn 1 use too, and the variables `npm_config_…`."""
-    given = settings.variables_with("NPM_CONFIG_")
-    own = settings.home / given.get("userconfig", ".npmrc")
+    variables = settings.variables_with("NPM_CONFIG_")
+    own = settings.home / variables.get("userconfig", ".npmrc")
     node = shutil.which("node", path=settings.environment.get("PATH", ""))
-    installed = given.get("globalconfig") or (
+    installed = variables.get("globalconfig") or (
         Path(node).resolve().parent.parent / "etc/npmrc" if node else ""
     )
     text = "\n".join(read_existing("/etc/npmrc", "/usr/etc/npmrc", "/usr/local/etc/npmrc", installed, own))
     text = re.sub(r"\$\{(\w+)\??\}", lambda name: settings.environment.get(name[1], ""), text)
-    values = {key: value.strip("\"'") for key, value in ASSIGNMENT.findall(text)} | given
+    values = {key: value.strip("\"'") for key, value in ASSIGNMENT.findall(text)} | variables
     settings.add_certificates(values.get("cafile", ""))
     if not settings.proxy and "://" in (proxy := values.get("https-proxy") or values.get("proxy", "")):
         settings.proxy, settings.no_proxy = proxy, values.get("noproxy", "")

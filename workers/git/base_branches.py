@@ -33,7 +33,7 @@ def find_base_branches(source: Source, branch: str) -> BaseBranches:
     usual = (
         name
         for name in _USUAL_DEFAULTS
-        if _tips(repo, (HEADS + name, *(f"{REMOTES}{one}/{name}" for one in remotes)))
+        if _tips(repo, (HEADS + name, *(f"{REMOTES}{remote}/{name}" for remote in remotes)))
     )
     default = next(filter(None, declared.values()), "") or next(usual, "")
     defaults = {name: f"{REMOTES}{name}/{declared[name] or default}" for name in remotes}

@@ -192,8 +192,8 @@ def default_branch(url: str) -> str:
         GitFailed, Unavailable: as `remote_refs`.
     """
     listed = git(_NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], deadline=_LS_REMOTE_SECONDS)
-    found = re.search(r"(?m)^ref: (\S+)\tHEAD$", listed)
-    return found[1] if found else ""
+    match = re.search(r"(?m)^ref: (\S+)\tHEAD$", listed)
+    return match[1] if match else ""
 
 
 def remote_refs(url: str) -> dict[str, str]:

@@ -108,7 +108,9 @@ def write_commits(
     writer = _Writer(repo, workspace, parent, rules)
     aimed = {"GIT_OBJECT_DIRECTORY": str(common_directory(repo) / "objects"), **_KEEP_MEMORY}
     try:
-        stream = b"".join(part for number, one in enumerate(landed, 1) for part in writer.commit(number, one))
+        stream = b"".join(
+            part for number, change in enumerate(landed, 1) for part in writer.commit(number, change)
+        )
         stream += b"get-mark :%d\ndone\n" % len(landed)
         with scratch_repository() as scratch:
             tip = git(scratch, ["fast-import", "--quiet", "--date-format=raw"], given=stream, further=aimed)
@@ -185,8 +187,8 @@ class _Writer:
         blob, content = self.written.get(path, ("", None))
         if content is not None:
             return content
-        found = self.repo.get(blob or self._blob(path) or "0" * 40)
-        return found.data if isinstance(found, pygit2.Blob) else b""
+        stored = self.repo.get(blob or self._blob(path) or "0" * 40)
+        return stored.data if isinstance(stored, pygit2.Blob) else b""
 
 
 def _address_of(role: str) -> str:

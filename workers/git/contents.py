@@ -32,12 +32,12 @@ async def read_contents(
         BadInput: the repository can't be opened.
         Unavailable: a content is neither on the log nor in the repository.
     """
-    found = await workspaces.contents(workspace, files)
-    wanted = {file.entry.blob for file in found if is_in_git(file) and file.entry is not None}
+    from_log = await workspaces.contents(workspace, files)
+    wanted = {file.entry.blob for file in from_log if is_in_git(file) and file.entry is not None}
     if not wanted:
-        return found
+        return from_log
     repo = await open_with(workspaces, workspace, wanted, base, cache)
-    return fill(found, await asyncio.to_thread(read_blobs, repo, wanted))
+    return fill(from_log, await asyncio.to_thread(read_blobs, repo, wanted))
 
 
 async def open_with(
@@ -100,8 +100,8 @@ def read_blob(repo: pygit2.Repository, blob: str) -> bytes:
     Raises:
         Unavailable: it is not in the repository.
     """
-    found = repo.get(blob)
-    if not isinstance(found, pygit2.Blob):
+    stored = repo.get(blob)
+    if not isinstance(stored, pygit2.Blob):
         remedy = "Fetch it: a partial or shallow clone lacks objects"
         raise Unavailable("git repository", f"{repo.path} has no blob {blob}", remedy)
-    return found.data
+    return stored.data

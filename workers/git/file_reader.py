@@ -26,9 +26,9 @@ class FileReader:
             AgentError: the workspace is not open.
             BadInput, Unavailable: a content can't be read.
         """
-        found = await self.workspaces.snapshot(workspace, paths, after)
-        files = await self.fill(workspace, list(found.files.values()))
-        return replace(found, files={file.path: file for file in files})
+        listed = await self.workspaces.snapshot(workspace, paths, after)
+        files = await self.fill(workspace, list(listed.files.values()))
+        return replace(listed, files={file.path: file for file in files})
 
     async def version(self, workspace: str, path: str, change: int) -> SeenFile:
         """Return a file as a change left it, without its content."""

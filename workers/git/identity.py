@@ -104,4 +104,8 @@ def _list_config(
     repository: Path | None, extra: Mapping[str, str], directory: Path | None = None
 ) -> dict[str, str]:
     entries = read_config(repository, extra, directory)
-    return {one.key: one.value for one in entries if one.is_users or _REPOSITORY_MAY_SET.fullmatch(one.key)}
+    return {
+        entry.key: entry.value
+        for entry in entries
+        if entry.is_users or _REPOSITORY_MAY_SET.fullmatch(entry.key)
+    }

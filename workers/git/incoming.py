@@ -43,13 +43,13 @@ class Lineage:
 
     def number_of(self, commit: pygit2.Commit) -> int | None:
         """Return the change that a commit holds; None if the workspace has not made the commit."""
-        found = of_commit(commit)
-        if found is None or found.workspace != self.workspace:
+        trailers = of_commit(commit)
+        if trailers is None or trailers.workspace != self.workspace:
             return None
-        if not 0 < found.change - self.since <= len(self.changes):
+        if not 0 < trailers.change - self.since <= len(self.changes):
             return None
-        change = self.changes[found.change - self.since - 1]
-        return found.change if (found.task, found.job) == (change.task_id, change.job_id) else None
+        change = self.changes[trailers.change - self.since - 1]
+        return trailers.change if (trailers.task, trailers.job) == (change.task_id, change.job_id) else None
 
     def newest_in(self, repo: pygit2.Repository, tip: str, hidden: Sequence[str] = ()) -> tuple[str, int]:
         """Return the newest own commit that another one contains, with its change; else the base, and 0."""
@@ -57,9 +57,9 @@ class Lineage:
         if self.published and contains(repo, tip, self.published.commit):
             known, number = self.published.commit, self.published.change
         for commit in walk(repo, tip, [known, *hidden]):
-            found = self.number_of(commit)
-            if found is not None and found > self.rewritten:
-                return str(commit.id), found
+            change = self.number_of(commit)
+            if change is not None and change > self.rewritten:
+                return str(commit.id), change
         return known, number
 
     def heads(self, repo: pygit2.Repository, tip: str) -> list[str]:
@@ -96,21 +96,21 @@ def incoming(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> Differe
     if any(contains(repo, head, tip) for head in heads):
         return None
     first, *others = _merge_bases(repo, tip, heads)
-    found = changed_files(repo, first, tip)
+    changes = changed_files(repo, first, tip)
     for other in others:
         # Both sides hold both: what only one of them has changed is no news.
         common = repo.merge_base(pygit2.Oid(hex=first), pygit2.Oid(hex=other))
         changed_here = changed_files(repo, str(common), first)
         for path, (old, new) in changed_files(repo, str(common), other).items():
             if path not in changed_here:
-                found[path] = new, found.get(path, (old, old))[1]
-    return {path: sides for path, sides in found.items() if sides[0] != sides[1]}
+                changes[path] = new, changes.get(path, (old, old))[1]
+    return {path: sides for path, sides in changes.items() if sides[0] != sides[1]}
 
 
 def _merge_bases(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> list[str]:
     """Return the best common ancestor of a commit and each head."""
-    found = (repo.merge_base(pygit2.Oid(hex=tip), pygit2.Oid(hex=head)) for head in heads)
-    bases = list(dict.fromkeys(str(base) for base in found if base is not None))
+    candidates = (repo.merge_base(pygit2.Oid(hex=tip), pygit2.Oid(hex=head)) for head in heads)
+    bases = list(dict.fromkeys(str(base) for base in candidates if base is not None))
     if not bases:
         reason = f"commit {tip[:12]} shares no history with the workspace"
         raise BadInput("branch", reason, "Choose another branch, or give the job a workspace of its own")

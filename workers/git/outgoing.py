@@ -58,11 +58,11 @@ def fork_point(repo: pygit2.Repository, tip: str, base: str) -> str:
     Raises:
         BadInput: the branch and its base share no history.
     """
-    found = repo.merge_base(pygit2.Oid(hex=tip), pygit2.Oid(hex=base))
-    if found is None:
+    merge_base = repo.merge_base(pygit2.Oid(hex=tip), pygit2.Oid(hex=base))
+    if merge_base is None:
         reason = f"commit {tip[:12]} shares no history with the base branch"
         raise BadInput("pull_request.base", reason, "Name another branch, or deepen a shallow clone")
-    return str(found)
+    return str(merge_base)
 
 
 def _changed_ci_files(repo: pygit2.Repository, tip: str, base: str, pushed: str | None) -> list[str]:

@@ -82,9 +82,9 @@ def _lacking(copy: pygit2.Repository, commit: str, objects: pygit2.Odb) -> Itera
             waiting += [(oid, True), *((named, False) for named in _named_by(copy[oid]))]
 
 
-def _named_by(found: pygit2.Object) -> list[pygit2.Oid]:
-    if isinstance(found, pygit2.Commit):
-        return [found.tree_id, *found.parent_ids]
-    if isinstance(found, pygit2.Tree):
-        return [item.id for item in found if item.filemode != FileMode.COMMIT]
+def _named_by(git_object: pygit2.Object) -> list[pygit2.Oid]:
+    if isinstance(git_object, pygit2.Commit):
+        return [git_object.tree_id, *git_object.parent_ids]
+    if isinstance(git_object, pygit2.Tree):
+        return [item.id for item in git_object if item.filemode != FileMode.COMMIT]
     return []

@@ -54,8 +54,8 @@ def branch_tip(source: Source, branch: str) -> str | None:
             refresh(source)
         return tip
     name = _resolved(source.repo, name)
-    found = source.repo.references.get(name)
-    return None if found is None else str(found.peel(pygit2.Commit).id)
+    reference = source.repo.references.get(name)
+    return None if reference is None else str(reference.peel(pygit2.Commit).id)
 
 
 def move_branch(source: Source, branch: str, current: str | None, tip: str) -> bool:
@@ -78,16 +78,16 @@ def move_branch(source: Source, branch: str, current: str | None, tip: str) -> b
     repo = source.repo
     name = _resolved(repo, f"refs/heads/{branch}")
     try:
-        found = repo.references.get(name)
-        if found is None or current is None:
-            if found is not None or current is not None:
+        reference = repo.references.get(name)
+        if reference is None or current is None:
+            if reference is not None or current is not None:
                 return False
             repo.create_reference_direct(name, pygit2.Oid(hex=tip), False, "convoy: publish")
             return True
-        if str(found.target) != current:
+        if str(reference.target) != current:
             return False
         # Compare-and-swap: libgit2 refuses if the ref is not what was looked up.
-        found.set_target(pygit2.Oid(hex=tip), "convoy: publish")
+        reference.set_target(pygit2.Oid(hex=tip), "convoy: publish")
         return True
     except (pygit2.GitError, ValueError, OSError) as error:
         if branch_tip(source, branch) != current:
@@ -181,8 +181,8 @@ def _read(path: Path) -> str:
 def _resolved(repo: pygit2.Repository, name: str) -> str:
     """Return the ref that a symbolic one leads to."""
     for _ in range(_MAX_LINKS):
-        found = repo.references.get(name) if pygit2.reference_is_valid_name(name) else None
-        if found is None or not isinstance(found.target, str):
+        reference = repo.references.get(name) if pygit2.reference_is_valid_name(name) else None
+        if reference is None or not isinstance(reference.target, str):
             return name
-        name = found.target
+        name = reference.target
     return name

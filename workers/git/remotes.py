@@ -76,7 +76,7 @@ def _setting(repo: pygit2.Repository, key: str) -> str:
 
 
 def _url_of(repo: pygit2.Repository, name: str, field: str, *, to_push: bool = False) -> str:
-    names = [one for one in repo.remotes.names() if one]
+    names = [name for name in repo.remotes.names() if name]
     if name not in names:
         remedy = f"Name one of: {', '.join(names)}" if names else "Add one: git remote add origin URL"
         raise BadInput(field, f"the repository has no remote {without_login(name)!r}", remedy)

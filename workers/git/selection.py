@@ -122,7 +122,7 @@ def match(
             hits = {path for path in files if spec.match_file(path)}
         if not hits and files:
             raise BadInput(f"files[{i}]", f"{glob!r} matches no file", "Check it against `git ls-files`")
-        kept = {path for path in hits if not any(one.match_file(path) for one in unwanted)}
+        kept = {path for path in hits if not any(pattern.match_file(path) for pattern in unwanted)}
         if literal in kept:
             named[literal] = f"files[{i}]"
         matched |= kept
@@ -144,7 +144,7 @@ def inspect(files: Files, wanted: Mapping[str, str], read: Read, attributes: Att
     Raises:
         BadInput: a named file can't be edited.
     """
-    found: list[SourceFile] = []
+    selected: list[SourceFile] = []
     absent: list[str] = []
     skipped: list[Skipped] = []
     for path, field in wanted.items():
@@ -156,12 +156,12 @@ def inspect(files: Files, wanted: Mapping[str, str], read: Read, attributes: Att
                 absent.append(path)
             else:
                 _check_entry(path, entry)
-                found.append(SourceFile(path, _checked(read(path)), entry.mode is Mode.EXECUTABLE))
+                selected.append(SourceFile(path, _checked(read(path)), entry.mode is Mode.EXECUTABLE))
         except Unfit as unfit:
             if field:
                 raise BadInput(field, f"{path!a} {unfit}", _REMEDY) from unfit
             skipped.append(Skipped(printable(path), str(unfit)))
-    return Selection(tuple(found), tuple(absent), tuple(skipped[:MAX_SKIPPED]))
+    return Selection(tuple(selected), tuple(absent), tuple(skipped[:MAX_SKIPPED]))
 
 
 def check_selected(selection: Selection) -> None:
@@ -207,8 +207,8 @@ def _check_entry(path: str, entry: Entry) -> None:
     try:
         if normalise(path) != path:
             raise Unfit("is not spelled in a way that is safe everywhere")
-    except BadInput as bad:
-        raise Unfit(f"is not a safe path ({bad.reason})") from bad
+    except BadInput as error:
+        raise Unfit(f"is not a safe path ({error.reason})") from error
 
 
 def _check_filter(path: str, attributes: Attributes) -> None:

@@ -185,11 +185,11 @@ def ref_name(source: Source, ref: str) -> str:
     """
     if ref in ("HEAD", "@"):
         ref = _head_name(source)
-    found = _lookup(source.repo, ref)
-    if found is None:
+    reference = _lookup(source.repo, ref)
+    if reference is None:
         return ref
-    short = _lookup(source.repo, found.shorthand)  # a tag of the same name comes first
-    return found.shorthand if short is not None and short.name == found.name else found.name
+    short = _lookup(source.repo, reference.shorthand)  # a tag of the same name comes first
+    return reference.shorthand if short is not None and short.name == reference.name else reference.name
 
 
 def _head_name(source: Source) -> str:
@@ -320,13 +320,13 @@ def _around(path: Path, reason: str) -> Path | None:
         raise unread
     try:
         inside = pygit2.discover_repository(str(path))
-        found = pygit2.Repository(inside) if inside else None
+        repo = pygit2.Repository(inside) if inside else None
     except (pygit2.GitError, KeyError, ValueError) as error:
         unread = unread_format(str(error))
         if unread is not None:
             raise unread from error
         return None
-    return Path(found.workdir or found.path) if found else None
+    return Path(repo.workdir or repo.path) if repo else None
 
 
 def unread_format(reason: str) -> BadInput | None:
@@ -334,10 +334,10 @@ def unread_format(reason: str) -> BadInput | None:
     if _OBJECT_FORMAT.search(reason):
         remedy = "Copy it into a SHA-1 one: git fast-export --all | git -C NEW fast-import"
         return BadInput("repository", "its object format is SHA-256, which can't be read", remedy)
-    found = _EXTENSION.search(reason)
-    if found is None:
+    match = _EXTENSION.search(reason)
+    if match is None:
         return None
-    extension = (found[1] or found[2]).lower()
+    extension = (match[1] or match[2]).lower()
     what, remedy = _FORMATS.get(extension, (f"it uses git's extension {extension!a}", _CLONE))
     return BadInput("repository", f"{what}, which can't be read", remedy)
 

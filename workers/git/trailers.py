@@ -104,11 +104,11 @@ def parse(text: str) -> Trailers | None:
     A squash of several commits names several changes, and so gives None as well.
     """
     paragraph = text.rstrip().rpartition("\n\n")[2]
-    found = [(match[1], match[2]) for line in paragraph.split("\n") if (match := _LINE.match(line))]
-    found = [(key, value) for key, value in found if not key.startswith(_WEAKENED)]
-    values = dict(found)
+    pairs = [(match[1], match[2]) for line in paragraph.split("\n") if (match := _LINE.match(line))]
+    pairs = [(key, value) for key, value in pairs if not key.startswith(_WEAKENED)]
+    values = dict(pairs)
     change = values.get(_KEYS["change"], "")
-    if len(values) < len(found) or not change.isdecimal() or text.count(f"\n{_KEYS['change']}: ") > 1:
+    if len(values) < len(pairs) or not change.isdecimal() or text.count(f"\n{_KEYS['change']}: ") > 1:
         return None
     named = {name: values.get(key, "").strip() for name, key in _KEYS.items() if name != "change"}
     return Trailers(change=int(change), **named)

@@ -36,7 +36,7 @@ class Transport:
 
     def host_name(self, destination: str) -> str:
         """Return the host that ssh connects to for `[user@]host`; empty if ssh does not report it."""
-        configured = [one.value for one in self.settings if one.key == "core.sshcommand"]
+        configured = [setting.value for setting in self.settings if setting.key == "core.sshcommand"]
         command = (
             os.environ.get("GIT_SSH_COMMAND")
             or "".join(configured[-1:])
@@ -50,12 +50,12 @@ class Transport:
             done = run_program(argv, _SSH_SECONDS, directory=directory, own_session=True)
         except OSError:  # git runs the same command next, and reports why it fails
             return ""
-        found = re.search(r"(?m)^hostname ([\w.:-]+)$", done.stdout.decode(errors="replace"))
-        return found[1].lower() if found else ""
+        match = re.search(r"(?m)^hostname ([\w.:-]+)$", done.stdout.decode(errors="replace"))
+        return match[1].lower() if match else ""
 
     def _entries(self, has_token: bool) -> Iterator[tuple[str, str]]:
         # git reads the user's files once more. An empty value clears the list that they have begun.
-        lists = dict.fromkeys(one.key for one in self.settings if _LIST_KEY.fullmatch(one.key))
+        lists = dict.fromkeys(setting.key for setting in self.settings if _LIST_KEY.fullmatch(setting.key))
         yield from ((key, "") for key in lists)
         for _, key, value in self.settings:
             # A CI system leaves its own token in such a header, which would take the place of the forge's.
@@ -72,12 +72,12 @@ def read_transport(source: Source, *, follows_user: bool) -> Transport:
     if not isinstance(source.location, Local):
         return Transport()
     repo = source.opened
-    entries = [one for one in read_config(Path(repo.path)) if _KEY.fullmatch(one.key)]
+    entries = [entry for entry in read_config(Path(repo.path)) if _KEY.fullmatch(entry.key)]
     if follows_user and os.stat(repo.path).st_uid == os.geteuid():
         return Transport(entries, Path(repo.workdir or repo.path))
     # The middle of a key is a URL, which may hold a password.
-    names = (re.sub(r"\..*\.", ".", one.key) for one in entries if not one.is_users)
-    return Transport([one for one in entries if one.is_users], ignored=tuple(dict.fromkeys(names)))
+    names = (re.sub(r"\..*\.", ".", entry.key) for entry in entries if not entry.is_users)
+    return Transport([entry for entry in entries if entry.is_users], ignored=tuple(dict.fromkeys(names)))
 
 
 def _as_text(key: str, value: str) -> str:

@@ -42,7 +42,7 @@ def read_names(
                 marks.append(node)
                 continue
             if (rule := rules.get(kind)) and not (scope and kind in grammar.outermost):
-                for label, _, source in (found.partition(SOURCE) for found in rule(node, marks)):
+                for label, _, source in (labelled.partition(SOURCE) for labelled in rule(node, marks)):
                     yield Name(scope, within + label, source)
             if "comment" not in kind:
                 marks = []
@@ -60,13 +60,13 @@ def read_names(
 
 def read_uses(language: str, content: bytes) -> frozenset[str]:
     """Return the names that a file uses, without those that it imports, and without members of something."""
-    pending, found = [Parser(Language(GRAMMARS[language].load())).parse(content).root_node], set[str]()
+    pending, uses = [Parser(Language(GRAMMARS[language].load())).parse(content).root_node], set[str]()
     while pending:
         node = pending.pop()
         if node.type in _NAMES and node.text is not None:
-            found.add(node.text.decode("utf-8", "replace"))
+            uses.add(node.text.decode("utf-8", "replace"))
         elif node.type not in _IMPORTS and not (
             node.type == "export_statement" and node.child_by_field_name("source")
         ):
             pending += node.named_children[:1] if node.type in _MEMBERS else node.named_children
-    return frozenset(found)
+    return frozenset(uses)

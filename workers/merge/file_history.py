@@ -97,15 +97,15 @@ def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool =
     """
     writers, deletions = _blame(texts)
     counts = bytes.strip if ignores_blank else bool
-    found: set[int] = set()
+    lacking: set[int] = set()
     for start, old, new in _hunks(texts[-1], edited):
-        found |= {writers[start + index] for index, line in enumerate(old) if counts(line)}
+        lacking |= {writers[start + index] for index, line in enumerate(old) if counts(line)}
         for gap in deletions[start : start + len(old) + 1]:
             for version, lines in gap:
                 deleted = set(filter(counts, lines))
                 if deleted and (len(new) > len(old) or deleted.intersection(new)):
-                    found.add(version)
-    return found.union(_find_rearranged(texts, edited, counts)) - {0}
+                    lacking.add(version)
+    return lacking.union(_find_rearranged(texts, edited, counts)) - {0}
 
 
 def _find_rearranged(
@@ -132,9 +132,9 @@ def only_repeats(merged: bytes, edited: bytes, last: bytes) -> bool:
     return has_same_lines and _distance(last, merged) >= _distance(last, edited)
 
 
-def _distance(one: bytes, other: bytes, counts: Callable[[bytes], object] = bool) -> int:
+def _distance(left: bytes, right: bytes, counts: Callable[[bytes], object] = bool) -> int:
     """Return the number of lines that a diff removes and adds."""
-    return sum(bool(counts(line)) for _, old, new in _hunks(one, other) for line in (*old, *new))
+    return sum(bool(counts(line)) for _, old, new in _hunks(left, right) for line in (*old, *new))
 
 
 def _blame(texts: Sequence[bytes]) -> tuple[list[int], list[tuple[_Deletion, ...]]]:
@@ -150,7 +150,7 @@ def _blame(texts: Sequence[bytes]) -> tuple[list[int], list[tuple[_Deletion, ...
                 deletions[gaps] = [first, *[()] * (len(new) - 1), rest[-1] if rest else first]
             else:
                 deletions[gaps] = [
-                    (*(one for gap in deletions[gaps] for one in gap), _Deletion(version, old))
+                    (*(deletion for gap in deletions[gaps] for deletion in gap), _Deletion(version, old))
                 ]
     return writers, deletions
 

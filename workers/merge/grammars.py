@@ -77,8 +77,8 @@ def _named(prefix: str = "", *, field: str = "name") -> Rule:
     """Return the rule of a node with one or several names, of which `_` is none."""
 
     def labels(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-        found = map(_text, node.children_by_field_name(field))
-        return (prefix + name for name in found if name not in ("", "_"))
+        names = map(_text, node.children_by_field_name(field))
+        return (prefix + name for name in names if name not in ("", "_"))
 
     return labels
 
@@ -101,11 +101,11 @@ def _leaves(node: Node | None, kinds: frozenset[str]) -> Iterator[str]:
     """Yield the names in a pattern that takes a value apart."""
     pending = [node] if node is not None else []
     while pending:
-        one = pending.pop()
-        if one.type in kinds:
-            yield _text(one)
+        current = pending.pop()
+        if current.type in kinds:
+            yield _text(current)
         else:
-            pending += reversed(one.named_children)
+            pending += reversed(current.named_children)
 
 
 # Python ---------------------------------------------------------------------------------------------
@@ -117,8 +117,8 @@ def _python_function(node: Node, marks: Sequence[Node]) -> Iterator[str]:
     name, decorators = _name(node), [_text(mark) for mark in marks]
     if name == "_":
         return
-    accessor = next((found[0] for one in decorators if (found := _ACCESSOR.search(one))), "")
-    is_overload = any(one.rpartition(".")[2].lstrip("@") == "overload" for one in decorators)
+    accessor = next((match[0] for decorator in decorators if (match := _ACCESSOR.search(decorator))), "")
+    is_overload = any(decorator.rpartition(".")[2].lstrip("@") == "overload" for decorator in decorators)
     yield f"{name}{accessor}{_text(node.child_by_field_name('parameters')) if is_overload else ''}"
 
 
@@ -128,9 +128,9 @@ def _python_assignment(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 def _python_import(node: Node, marks: Sequence[Node]) -> Iterator[str]:
     module = _text(node.child_by_field_name("module_name"))
-    for one in node.children_by_field_name("name"):
-        name = _text(one.child_by_field_name("name") or one)
-        yield f"{_text(one.child_by_field_name('alias')) or name}{SOURCE}{module}.{name}"
+    for imported in node.children_by_field_name("name"):
+        name = _text(imported.child_by_field_name("name") or imported)
+        yield f"{_text(imported.child_by_field_name('alias')) or name}{SOURCE}{module}.{name}"
 
 
 _PYTHON = Grammar(
@@ -293,15 +293,17 @@ _GO = Grammar(
 def _java_function(node: Node, marks: Sequence[Node]) -> Iterator[str]:
     """Label a method or constructor with its parameter types, which distinguish overloads."""
     parameters = node.child_by_field_name("parameters")
-    found = parameters.named_children if parameters is not None else ()
-    types = (_java_type(one) for one in found if one.type in ("formal_parameter", "spread_parameter"))
+    children = parameters.named_children if parameters is not None else ()
+    types = (
+        _java_type(child) for child in children if child.type in ("formal_parameter", "spread_parameter")
+    )
     yield f"{_name(node)}({','.join(types)})"
 
 
 def _java_type(parameter: Node) -> str:
     """Return the type of a parameter, as the compiled class has it."""
     if parameter.type == "spread_parameter":
-        kinds = [one for one in parameter.named_children if one.type != "modifiers"]
+        kinds = [child for child in parameter.named_children if child.type != "modifiers"]
         return f"{_erased(kinds[0])}[]" if kinds else ""
     return _erased(parameter.child_by_field_name("type")) + _text(parameter.child_by_field_name("dimensions"))
 
@@ -313,7 +315,7 @@ def _erased(kind: Node | None) -> str:
 
 def _java_import(node: Node, marks: Sequence[Node]) -> Iterator[str]:
     """Yield the class that is imported; static imports may share a name, since methods can be overloaded."""
-    named = [one for one in node.named_children if "comment" not in one.type]
+    named = [child for child in node.named_children if "comment" not in child.type]
     if len(named) == 1:
         is_static = any(child.type == "static" for child in node.children)
         name = _text(named[0])
@@ -366,15 +368,15 @@ def _rust_holder(node: Node) -> str:
 def _rust_use(node: Node, marks: Sequence[Node]) -> Iterator[str]:
     pending = [node.child_by_field_name("argument")]
     while pending:
-        one = pending.pop()
-        if one is None or one.type == "use_wildcard":
+        current = pending.pop()
+        if current is None or current.type == "use_wildcard":
             continue
-        if one.type == "use_list":
-            pending += one.named_children
-        elif one.type == "scoped_use_list":
-            pending.append(one.child_by_field_name("list"))
+        if current.type == "use_list":
+            pending += current.named_children
+        elif current.type == "scoped_use_list":
+            pending.append(current.child_by_field_name("list"))
         else:
-            named = one.child_by_field_name("alias") or one.child_by_field_name("name") or one
+            named = current.child_by_field_name("alias") or current.child_by_field_name("name") or current
             if (name := _text(named)) not in ("_", "self"):
                 prefix = "type " if name[:1].isupper() and not name.isupper() else "use "
                 yield f"{prefix}{name}{_condition(marks)}"

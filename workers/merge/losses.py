@@ -108,7 +108,9 @@ class _Lines:
         """
         is_code = bool(side.code[number])
         words = side.code[number] if is_code else side.told[number]
-        here, was, beside = (one.code_count if is_code else one.count for one in (self, before, other))
+        here, was, beside = (
+            version.code_count if is_code else version.count for version in (self, before, other)
+        )
         if here[words] > min(was[words], beside[words]):
             return True
         return any(_is_like(words, row) for row in here if here[row] > max(was[row], beside[row]))
@@ -127,7 +129,7 @@ def _words(row: str) -> Words:
 def _without_comments(path: str, text: str) -> str:
     """Return the text, line for line, without what is only a comment."""
     if path.lower().endswith(_MARKUP):
-        return _HTML_COMMENT.sub(lambda found: "\n" * found[0].count("\n"), text)
+        return _HTML_COMMENT.sub(lambda match: "\n" * match[0].count("\n"), text)
     if len(text) > MAX_LEXED_BYTES:
         return text
     from pygments.lexers import get_lexer_for_filename

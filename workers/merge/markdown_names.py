@@ -21,22 +21,24 @@ def read_names(form: str, content: bytes) -> Iterator[Name]:
         yield from read_data("yaml", front[1])
         content = content[front.end() :]
     blocks = MarkdownIt("commonmark").enable("table").disable("inline")
-    found: dict[str, Any] = {}
+    environment: dict[str, Any] = {}
     above: list[tuple[int, str]] = []
-    tokens = blocks.parse(content.decode("utf-8", "replace"), found)
+    tokens = blocks.parse(content.decode("utf-8", "replace"), environment)
     for token, inner in zip(tokens, [*tokens[1:], None], strict=True):
         if token.type == "heading_open" and inner is not None:
             level = int(token.tag[1:])
-            above = [one for one in above if one[0] < level]
+            above = [heading for heading in above if heading[0] < level]
             text = _EMPHASIS.sub("", inner.content).casefold()
             above.append((level, f"{'#' * level} {' '.join(text.split())}"))
             yield Name(0, " ".join(text for _, text in above))
         elif token.type in ("inline", "html_block"):
             yield from (Name(0, f"#{anchor}") for anchor in _ANCHOR.findall(token.content))
             yield from (Name(0, f"[{note}]") for note in _FOOTNOTE.findall(token.content))
-    links = found.get("references", {})
+    links = environment.get("references", {})
     # The same link twice is harmless: changelogs refer to one pull request in several places.
     others = [
-        one["label"] for one in found.get("duplicate_refs", ()) if one["href"] != links[one["label"]]["href"]
+        link["label"]
+        for link in environment.get("duplicate_refs", ())
+        if link["href"] != links[link["label"]]["href"]
     ]
     yield from (Name(0, f"[{label.casefold()}]") for label in (*links, *others))

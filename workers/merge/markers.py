@@ -43,7 +43,9 @@ def take_own_side(content: bytes) -> bytes:
 
 def drop_settled(content: bytes) -> bytes:
     """Remove the markers around sides that have become equal, as when a search and replace runs again."""
-    return _REGION.sub(lambda one: one["mine"] if one["mine"] == one["others"] else one[0], content)
+    return _REGION.sub(
+        lambda region: region["mine"] if region["mine"] == region["others"] else region[0], content
+    )
 
 
 def aside_of(path: str, obstacle: str = "") -> str:

@@ -22,16 +22,18 @@ def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]
     if len(merged) > MAX_BYTES:
         return ()
     base, ours, theirs = (side or b"" for side in sides)
-    gone = _outermost(language, base) - _outermost(language, merged)
-    if not gone or not (gone := gone & read_uses(language, merged)):
+    removed_names = _outermost(language, base) - _outermost(language, merged)
+    if not removed_names or not (removed_names := removed_names & read_uses(language, merged)):
         return ()
     labels = {name.label for name in read_names(language, merged)}
-    gone -= {word for label in labels if not label.startswith("export ") for word in _WORD.findall(label)}
+    removed_names -= {
+        word for label in labels if not label.startswith("export ") for word in _WORD.findall(label)
+    }
     return tuple(
         sorted(
             name
             for removed, kept in ((ours, theirs), (theirs, ours))
-            for name in gone & (_outermost(language, kept) - read_uses(language, removed))
+            for name in removed_names & (_outermost(language, kept) - read_uses(language, removed))
         )
     )
 
@@ -39,4 +41,4 @@ def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]
 def _outermost(language: str, content: bytes) -> set[str]:
     """Return the names that can be used everywhere in a file, and in no other one without an import."""
     names = read_names(language, content, _OWN.get(language, ()), is_deep=False)
-    return {found[1] for name in names if (found := _OUTERMOST.fullmatch(name.label))}
+    return {match[1] for name in names if (match := _OUTERMOST.fullmatch(name.label))}

@@ -43,11 +43,11 @@ def doubled_names(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
     doubles = _doubles(read, merged)
     if not doubles:
         return ()
-    before, one, other = (_doubles(read, content or b"") for content in sides)
+    before, left, right = (_doubles(read, content or b"") for content in sides)
     return tuple(
         label
         for label, count in doubles.items()
-        if not before[label] and count > max(one[label], other[label])
+        if not before[label] and count > max(left[label], right[label])
     )
 
 

@@ -82,9 +82,9 @@ class ObjectStore:
         return diff
 
 
-def entry_of(found: IndexEntry) -> Entry:
+def entry_of(entry: IndexEntry) -> Entry:
     """Return the entry of an index as the logs name it."""
-    return Entry(blob=str(found.id), mode=_MODES[found.mode])
+    return Entry(blob=str(entry.id), mode=_MODES[entry.mode])
 
 
 def file_entry(content: bytes) -> Entry:

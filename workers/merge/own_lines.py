@@ -25,7 +25,7 @@ def has_same_lines(path: str, reviewed: Revision, merged: Revision) -> bool:
         return reviewed.after == merged.after
     if any(b"\0" in text[:BINARY_PROBE] for text in (*reviewed, *merged)):
         return False
-    old, new = (Revision(*(_significant(path, text) for text in one)) for one in (reviewed, merged))
+    old, new = (Revision(*(_significant(path, text) for text in revision)) for revision in (reviewed, merged))
     (removed, added), (removed_now, added_now) = _changed_lines(old), _changed_lines(new)
     # A diff may rotate a block that is next to a similar one, so the order is looked for in the file.
     lines = iter(new.after.splitlines())

@@ -60,13 +60,13 @@ def _split(marked: bytes) -> tuple[tuple[bytes, ...], tuple[Region, ...]]:
             sections.append([])
     regions: list[Region] = []
     for start in range(0, len(sections) - 1, 4):
-        before, one, base, other, after = sections[start : start + 5]
+        before, left, base, right, after = sections[start : start + 5]
         # Common lines at the ends leave the region. `--zdiff3` does the same, but needs git 2.35.
-        while one and one[:1] == other[:1]:
-            before.append(one.pop(0))
-            del other[0]
-        while one and one[-1:] == other[-1:]:
-            after.insert(0, one.pop())
-            del other[-1]
-        regions.append(Region(len(regions) + 1, _unmasked(base), (_unmasked(one), _unmasked(other))))
+        while left and left[:1] == right[:1]:
+            before.append(left.pop(0))
+            del right[0]
+        while left and left[-1:] == right[-1:]:
+            after.insert(0, left.pop())
+            del right[-1]
+        regions.append(Region(len(regions) + 1, _unmasked(base), (_unmasked(left), _unmasked(right))))
     return tuple(map(_unmasked, sections[::4])), tuple(regions)

@@ -64,12 +64,12 @@ class PartialMerge:
         if end < at or not content.endswith(last) or (last and not _starts_line(content, end, at)):
             return "it changes lines after the last conflicting region"
         for number, text in enumerate(between[:-1], start=1):
-            found = content.find(text, at, end)
-            while found >= 0 and not _starts_line(content, found, at):
-                found = content.find(text, found + 1, end)
-            if found < 0:
+            position = content.find(text, at, end)
+            while position >= 0 and not _starts_line(content, position, at):
+                position = content.find(text, position + 1, end)
+            if position < 0:
                 return f"it changes lines between the conflicting regions {number} and {number + 1}"
-            at = found + len(text)
+            at = position + len(text)
         return ""
 
 

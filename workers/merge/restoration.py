@@ -79,9 +79,9 @@ class _Restorer:
         self._result = Restoration()
 
     def restore(self) -> Restoration:
-        for history, made in self._edited_files():
-            if lacking := self._lacking(history, made):
-                question = self._put_back(history, made, lacking)
+        for history, edited in self._edited_files():
+            if lacking := self._lacking(history, edited):
+                question = self._put_back(history, edited, lacking)
                 if question is not None:
                     changes = [(history[index - 1], history[index]) for index in sorted(lacking)]
                     self._result.undoings.append(Undoing(history[-1].path, changes, question))
@@ -91,42 +91,44 @@ class _Restorer:
     def _edited_files(self) -> Iterator[tuple[History, FileVersion]]:
         """Yield each file that others have changed, with what the agent has made of it."""
         histories = self._work.histories
-        candidates = [one for one in self._edits.values() if one.path in histories or one.before is None]
+        candidates = [edit for edit in self._edits.values() if edit.path in histories or edit.before is None]
         renames = find_renames(candidates, self._work.contents)
         sources = set(renames.values())
         # New files come last: one that is an old name of another file is merged into that.
-        for path, _, after in sorted(candidates, key=lambda one: one.before is None):
+        for path, _, after in sorted(candidates, key=lambda edit: edit.before is None):
             if path not in sources and (history := histories.get(renames.get(path, path))):
                 yield history, FileVersion(path, after)
 
-    def _lacking(self, history: History, made: FileVersion, *, ignores_blank: bool = False) -> set[int]:
+    def _lacking(self, history: History, edited: FileVersion, *, ignores_blank: bool = False) -> set[int]:
         """Return the indices of the protected versions whose work the agent's version lacks."""
         now, steps = history[-1], range(1, len(history))
-        if made.entry is None:
-            found = set(steps)
+        if edited.entry is None:
+            indices = set(steps)
         elif now.entry is None:
-            found = {steps[-1]}
+            indices = {steps[-1]}
         else:
-            found = self._lacking_content(history, made.entry, ignores_blank=ignores_blank)
-            if made.entry.mode is not now.entry.mode:
-                found |= _last_change(history, lambda one: one.entry and one.entry.mode)
-            if made.path != now.path:
-                named = _last_change(history, lambda one: one.entry and one.path)
+            indices = self._lacking_content(history, edited.entry, ignores_blank=ignores_blank)
+            if edited.entry.mode is not now.entry.mode:
+                indices |= _last_change(history, lambda version: version.entry and version.entry.mode)
+            if edited.path != now.path:
+                named = _last_change(history, lambda version: version.entry and version.path)
                 if self._is_copy(now) and not any(self._is_protected(history[index]) for index in named):
                     return set()  # an ordinary new file, since the agent knows that the name is free
-                found |= named
-            found |= self._overwritten_rename(history, made)
-        return {index for index in found if self._is_protected(history[index])}
+                indices |= named
+            indices |= self._overwritten_rename(history, edited)
+        return {index for index in indices if self._is_protected(history[index])}
 
-    def _overwritten_rename(self, history: History, made: FileVersion) -> set[int]:
+    def _overwritten_rename(self, history: History, edited: FileVersion) -> set[int]:
         """Return the index of the rename to this path, if the agent seems to have written another file there.
 
         No change has written the lines of a renamed file, so their loss would otherwise count as an edit.
         """
-        named = _last_change(history, lambda one: one.entry and one.path)
-        if not named or made.path != history[-1].path or history[min(named) - 1].entry is None:
+        named = _last_change(history, lambda version: version.entry and version.path)
+        if not named or edited.path != history[-1].path or history[min(named) - 1].entry is None:
             return set()
-        moved, now, mine = (self._worded_lines(one.entry) for one in (history[min(named)], history[-1], made))
+        moved, now, mine = (
+            self._worded_lines(version.entry) for version in (history[min(named)], history[-1], edited)
+        )
         return named if 2 * len(moved & now - mine) > len(moved & now) else set()
 
     def _worded_lines(self, entry: Entry | None) -> set[bytes]:
@@ -139,93 +141,98 @@ class _Restorer:
         """Return whether a file is still there, although the agent has written it under another name."""
         return now.path not in self._edits or self._edits[now.path].after is not None
 
-    def _lacking_content(self, history: History, made: Entry, *, ignores_blank: bool) -> set[int]:
+    def _lacking_content(self, history: History, edited: Entry, *, ignores_blank: bool) -> set[int]:
         indices = _with_content(history)
         entries = [history[index].entry for index in indices]
-        if entries[-1] is not None and entries[-1].blob == made.blob:
+        if entries[-1] is not None and entries[-1].blob == edited.blob:
             return set()
-        if all(map(self._is_text, (*entries, made))):
+        if all(map(self._is_text, (*entries, edited))):
             texts = [self._read(entry) for entry in entries]
-            found = find_lacking(texts, self._read(made), ignores_blank=ignores_blank)
+            lacking = find_lacking(texts, self._read(edited), ignores_blank=ignores_blank)
         else:
             blobs = [entry and entry.blob for entry in entries]
-            found = {index for index in range(1, len(blobs)) if blobs[index] != blobs[index - 1]}
-        return {indices[index] for index in found}
+            lacking = {index for index in range(1, len(blobs)) if blobs[index] != blobs[index - 1]}
+        return {indices[index] for index in lacking}
 
-    def _put_back(self, history: History, made: FileVersion, lacking: set[int]) -> str | None:
+    def _put_back(self, history: History, edited: FileVersion, lacking: set[int]) -> str | None:
         """Restore one file. Return the question for the agent, if any, or None if nothing was lacking."""
         now, before, files = history[-1], history[min(lacking) - 1], self._result.files
-        if made.entry is None:
+        if edited.entry is None:
             files[now.path] = now.entry
             return DELETED if before.entry is not None else self._doubt(history, lacking)
         if now.entry is None:
-            if all(made.entry != version.entry for version in history):
-                return self._set_aside(made, now, "others have deleted the file")
-            files[made.path] = None
+            if all(edited.entry != version.entry for version in history):
+                return self._set_aside(edited, now, "others have deleted the file")
+            files[edited.path] = None
             return self._doubt(history, lacking)
-        if lacking & self._overwritten_rename(history, made):
-            return self._set_aside(made, now, "others have given this name to another file")
-        path = self._path_for(history, made, lacking)
+        if lacking & self._overwritten_rename(history, edited):
+            return self._set_aside(edited, now, "others have given this name to another file")
+        path = self._path_for(history, edited, lacking)
         if path is None:
-            return self._set_aside(made, now, "others have created or renamed the file")
-        merged = self._merge(history, made.entry, lacking, path)
-        if merged is None and not self._lacking(history, made, ignores_blank=True):
+            return self._set_aside(edited, now, "others have created or renamed the file")
+        merged = self._merge(history, edited.entry, lacking, path)
+        if merged is None and not self._lacking(history, edited, ignores_blank=True):
             return None
-        if (path, merged) == (made.path, made.entry):  # equal lines have misled the diff
+        if (path, merged) == (edited.path, edited.entry):  # equal lines have misled the diff
             return None
         question = self._doubt(history, lacking)
         if merged is None:
-            if not all(map(self._is_text, (before.entry, now.entry, made.entry))):
-                return self._set_aside(made, now, "the file is binary, or a link")
-            base, mine, others = map(self._read, (before.entry, made.entry, now.entry))
+            if not all(map(self._is_text, (before.entry, now.entry, edited.entry))):
+                return self._set_aside(edited, now, "the file is binary, or a link")
+            base, mine, others = map(self._read, (before.entry, edited.entry, now.entry))
             marked = mark_conflicts(base, mine, others, (YOURS, OTHERS))
-            merged, question = self._keep(marked, self._mode_for(history, made.entry, lacking)), MARKED
-        if path != made.path and path in self._edits and self._is_copy(now):
+            merged, question = self._keep(marked, self._mode_for(history, edited.entry, lacking)), MARKED
+        if path != edited.path and path in self._edits and self._is_copy(now):
             merged = self._join(now.entry, merged, files.get(path, self._edits[path].after), path)
             if merged is None:
-                return self._set_aside(made, now, "others have renamed the file")
-        files.update({made.path: None} | {path: merged})
+                return self._set_aside(edited, now, "others have renamed the file")
+        files.update({edited.path: None} | {path: merged})
         return question
 
-    def _path_for(self, history: History, made: FileVersion, lacking: set[int]) -> str | None:
+    def _path_for(self, history: History, edited: FileVersion, lacking: set[int]) -> str | None:
         """Return the path of the restored file; None if the agent has to choose it."""
         now = history[-1]
-        if made.path == now.path or not lacking & _last_change(history, lambda one: one.entry and one.path):
-            return made.path
-        old = next((one for one in reversed(history) if one.path == made.path and one.entry), None)
+        if edited.path == now.path or not lacking & _last_change(
+            history, lambda version: version.entry and version.path
+        ):
+            return edited.path
+        old = next(
+            (version for version in reversed(history) if version.path == edited.path and version.entry), None
+        )
         if old is None:
             return None
         # Under an old name it may also have written another file, such as one that forwards to the new name.
-        pair = (Changed("old", old.entry, None), Changed("new", None, made.entry))
+        pair = (Changed("old", old.entry, None), Changed("new", None, edited.entry))
         return now.path if find_renames(pair, self._work.contents) else None
 
-    def _mode_for(self, history: History, made: Entry, lacking: set[int]) -> Mode:
+    def _mode_for(self, history: History, edited: Entry, lacking: set[int]) -> Mode:
         now = history[-1].entry
-        has_changed = lacking & _last_change(history, lambda one: one.entry and one.entry.mode)
-        return now.mode if now is not None and has_changed else made.mode
+        has_changed = lacking & _last_change(history, lambda version: version.entry and version.entry.mode)
+        return now.mode if now is not None and has_changed else edited.mode
 
-    def _merge(self, history: History, made: Entry, lacking: set[int], path: str) -> Entry | None:
+    def _merge(self, history: History, edited: Entry, lacking: set[int], path: str) -> Entry | None:
         """Apply the lacking changes to the agent's version; None if they conflict with it."""
-        mode, now = self._mode_for(history, made, lacking), history[-1].entry
+        mode, now = self._mode_for(history, edited, lacking), history[-1].entry
         # The first lacking change may rewrite the lines of an earlier one, which the agent lacks too.
         for start in dict.fromkeys((min(lacking), 1)):
-            content = self._cherry_pick(history, start, made, path)
+            content = self._cherry_pick(history, start, edited, path)
             if content is not None:
-                edited = self._read(made)
+                edited_content = self._read(edited)
                 merged = self._keep(
-                    edited if only_repeats(content, edited, self._read(now)) else content, mode
+                    edited_content if only_repeats(content, edited_content, self._read(now)) else content,
+                    mode,
                 )
-                keeps_kind = (mode is Mode.SYMLINK) == (made.mode is Mode.SYMLINK)
+                keeps_kind = (mode is Mode.SYMLINK) == (edited.mode is Mode.SYMLINK)
                 return merged if keeps_kind or merged == now else None
         return None
 
-    def _cherry_pick(self, history: History, start: int, made: Entry, path: str) -> bytes | None:
-        content: bytes | None = self._read(made)
+    def _cherry_pick(self, history: History, start: int, edited: Entry, path: str) -> bytes | None:
+        content: bytes | None = self._read(edited)
         indices = _with_content(history)
         for earlier, index in pairwise(indices):
             if content is not None and index >= start and self._is_protected(history[index]):
                 base, after = history[earlier].entry, history[index].entry
-                is_text = all(map(self._is_text, (base, after, made)))
+                is_text = all(map(self._is_text, (base, after, edited)))
                 sides = Sides(self._read(base) if base else None, self._read(after), content)
                 content = self._merge_sides(sides, path, is_text=is_text)
         return content
@@ -241,11 +248,11 @@ class _Restorer:
         merged = merge_files(base, ours, theirs, path)
         return None if merged.refusal else merged.content
 
-    def _join(self, base: Entry, one: Entry, other: Entry | None, path: str) -> Entry | None:
+    def _join(self, base: Entry, left: Entry, right: Entry | None, path: str) -> Entry | None:
         """Merge what the agent has written under two names of one file."""
-        sides = Sides(*map(self._read, (base, one, other)))
-        content = self._merge_sides(sides, path, is_text=all(map(self._is_text, (base, one, other))))
-        return None if content is None else self._keep(content, one.mode)
+        sides = Sides(*map(self._read, (base, left, right)))
+        content = self._merge_sides(sides, path, is_text=all(map(self._is_text, (base, left, right))))
+        return None if content is None else self._keep(content, left.mode)
 
     def _doubt(self, history: History, lacking: set[int]) -> str:
         """Return a question if the agent seems to have acted on purpose, so that a merge would thwart it."""
@@ -272,11 +279,11 @@ class _Restorer:
         lines = self._read(entry).splitlines() if self._is_text(entry) else ()
         return {line.strip() for line in lines if _TWO_WORDS.search(line)}
 
-    def _set_aside(self, made: FileVersion, now: FileVersion, reason: str) -> str:
+    def _set_aside(self, edited: FileVersion, now: FileVersion, reason: str) -> str:
         """Restore the others' version of a file, with the agent's beside it. Return the question."""
-        files, aside = self._result.files, aside_of(made.path)
-        files.update({made.path: None, aside: made.entry})
-        if made.path == now.path or not self._is_copy(now):
+        files, aside = self._result.files, aside_of(edited.path)
+        files.update({edited.path: None, aside: edited.entry})
+        if edited.path == now.path or not self._is_copy(now):
             files[now.path] = now.entry
         return f"{reason}, so your version is now {aside}"
 
@@ -296,8 +303,8 @@ class _Restorer:
     def _read(self, entry: Entry | None) -> bytes:
         if entry is None or entry.mode is Mode.SUBMODULE:
             return b""
-        made = self._result.contents
-        return made[entry.blob] if entry.blob in made else self._work.contents[entry.blob]
+        new_contents = self._result.contents
+        return new_contents[entry.blob] if entry.blob in new_contents else self._work.contents[entry.blob]
 
     def _keep(self, content: bytes, mode: Mode) -> Entry:
         blob = blob_id(content)

@@ -83,10 +83,10 @@ def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, byt
             if entry.blob not in known
         )
         # A renamed file clashes under its new name, unless git has not taken it for renamed.
-        gone = {former[path] for path in clashing if path in former}
+        dropped = {former[path] for path in clashing if path in former}
         # git names it also if the other side has left it as it was.
-        gone |= {path for path in clashing if {ours.get(path), theirs.get(path)} == {None, base.get(path)}}
-        return MergedTree(files, merged, tuple(sides.clash(path) for path in clashing if path not in gone))
+        dropped |= {path for path in clashing if {ours.get(path), theirs.get(path)} == {None, base.get(path)}}
+        return MergedTree(files, merged, tuple(sides.clash(path) for path in clashing if path not in dropped))
 
 
 def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
@@ -130,16 +130,18 @@ def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
     blobs: set[str] = set()
     for path in ours.keys() & theirs.keys():
         entries = (base.get(path), ours[path], theirs[path])
-        if len(set(entries)) == 3 and all(one is None or one.mode is not Mode.SUBMODULE for one in entries):
+        if len(set(entries)) == 3 and all(
+            entry is None or entry.mode is not Mode.SUBMODULE for entry in entries
+        ):
             blobs.update(entry.blob for entry in entries if entry is not None)
     for side in (ours, theirs):
         # To git, a symlink that becomes a file is a deletion and a new file.
         retyped = {path for path in base.keys() & side.keys() if _kind(base[path]) != _kind(side[path])}
         deleted, added = base.keys() - side.keys() | retyped, side.keys() - base.keys() | retyped
         if deleted and added:
-            found = [side[path] for path in added]
-            found += [tree[path] for path in deleted for tree in (base, ours, theirs) if path in tree]
-            blobs.update(entry.blob for entry in found if entry.mode is not Mode.SUBMODULE)
+            needed = [side[path] for path in added]
+            needed += [tree[path] for path in deleted for tree in (base, ours, theirs) if path in tree]
+            blobs.update(entry.blob for entry in needed if entry.mode is not Mode.SUBMODULE)
     return frozenset(blobs)
 
 
@@ -160,8 +162,8 @@ class _Sides:
         return tuple(tree.get(path) or tree.get(before) for tree in self.trees)
 
     def contents(self, path: str) -> Sides:
-        found = (None if one is None else self.store.content(one.blob) for one in self.entries(path))
-        return Sides(*found)
+        contents = (None if entry is None else self.store.content(entry.blob) for entry in self.entries(path))
+        return Sides(*contents)
 
     def clash(self, path: str) -> Clash:
         """Describe why git could not merge a path."""

@@ -81,12 +81,12 @@ def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
         return ()
     # The merged file first: it is nearly always sound, and parsing every side costs the most.
     flaw = _flaw(parse, merged)
-    found: tuple[str, ...] = ()
+    flaws: tuple[str, ...] = ()
     if flaw:
-        found = (f"the merged file does not parse, and all sides did: {flaw}",)
+        flaws = (f"the merged file does not parse, and all sides did: {flaw}",)
     elif suffix in _PYTHON:
-        found = _new_findings(suffix, merged, sides, parse)
-    return found if found and not any(_flaw(parse, side) for side in sides) else ()
+        flaws = _new_findings(suffix, merged, sides, parse)
+    return flaws if flaws and not any(_flaw(parse, side) for side in sides) else ()
 
 
 def _new_findings(
@@ -95,15 +95,15 @@ def _new_findings(
     """Return ruff's findings that are in the candidate and in no side, such as undefined names."""
     deadline = time.monotonic() + LINT_SECONDS
     try:
-        found = _findings(suffix, candidate, deadline)
+        findings = _findings(suffix, candidate, deadline)
         for side in sides:
-            if not found or _flaw(parse, side):
+            if not findings or _flaw(parse, side):
                 break
             known = _findings(suffix, side, deadline)
-            found = {key: text for key, text in found.items() if key not in known}
+            findings = {key: text for key, text in findings.items() if key not in known}
     except _NotLinted as unknown:
         return (str(unknown),)
-    return tuple(sorted(found.values()))
+    return tuple(sorted(findings.values()))
 
 
 def _findings(suffix: str, content: bytes, deadline: float) -> dict[tuple[str, str], str]:

@@ -168,8 +168,8 @@ def is_binary(content: bytes, probe: int) -> bool:
 def declared(head: str) -> str:
     """Python's name of the encoding that the beginning of a text declares; empty if it declares none."""
     for pattern in _DECLARED:
-        if found := pattern.search(head[:_HEAD]):
-            name = {"ansinew": _WESTERN, "latin9": "iso8859-15"}.get(found[1], found[1])
+        if match := pattern.search(head[:_HEAD]):
+            name = {"ansinew": _WESTERN, "latin9": "iso8859-15"}.get(match[1], match[1])
             try:
                 info = codecs.lookup(name.removesuffix("-unix").removesuffix("-dos"))
                 # Only what ASCII is a part of can have been read this far; others are no text encodings.
@@ -220,23 +220,23 @@ def _detected(content: bytes) -> str:
     import chardet  # takes 50 ms, which most processes never need
 
     sample = _sample(content)
-    found = {
-        codecs.lookup(each["encoding"]).name: each["confidence"]
-        for each in chardet.detect_all(
+    confidences = {
+        codecs.lookup(guess["encoding"]).name: guess["confidence"]
+        for guess in chardet.detect_all(
             sample, ignore_threshold=True, include_encodings=_KNOWN, compat_names=False
         )
-        if each["encoding"]
+        if guess["encoding"]
     }
-    texts = {name: sample.decode(name) for name in found if _decodes(sample, name)}
-    likely = {name: found[name] for name in texts if not _is_misread(texts[name])}
-    likely = likely or {name: found[name] for name in texts}
+    texts = {name: sample.decode(name) for name in confidences if _decodes(sample, name)}
+    likely = {name: confidences[name] for name in texts if not _is_misread(texts[name])}
+    likely = likely or {name: confidences[name] for name in texts}
     if western := texts.get(_WESTERN):
-        found[_WESTERN] *= 1.02  # of equals, the usual one
-        asian = {name: found[name] for name in texts if name in _ASIAN}
-        if max(asian.values(), default=0.0) < found[_WESTERN] and _is_typographic(western):
+        confidences[_WESTERN] *= 1.02  # of equals, the usual one
+        asian = {name: confidences[name] for name in texts if name in _ASIAN}
+        if max(asian.values(), default=0.0) < confidences[_WESTERN] and _is_typographic(western):
             likely = {_WESTERN: 1.0}
         elif len({byte for byte in sample if byte > 127}) < _MIN_BYTES:
-            likely = {**asian, _WESTERN: found[_WESTERN]}
+            likely = {**asian, _WESTERN: confidences[_WESTERN]}
     best = sorted(likely, key=lambda name: (likely[name], name), reverse=True)
     if western and texts[best[0]] == western:
         best = [_WESTERN]
@@ -279,4 +279,4 @@ def _marks() -> Iterator[str]:
 
 def _marked(text: str, mark: str) -> str:
     """Return the text with a mark and hex digits for each stray byte."""
-    return re.sub("[\udc80-\udcff]", lambda found: f"{mark}{ord(found[0]) - 0xDC00:02x}", text)
+    return re.sub("[\udc80-\udcff]", lambda match: f"{mark}{ord(match[0]) - 0xDC00:02x}", text)

@@ -60,20 +60,20 @@ def dropped(before: Mapping[str, bytes | None], after: Mapping[str, bytes | None
         return {}
     bound = set[str]().union(*(names.bound for names in now))
     stored = set[str]().union(*(names.stored for names in now))
-    found: dict[str, list[str]] = {}
+    by_path: dict[str, list[str]] = {}
     for path, content in after.items():
         was, become = _names(path, before.get(path) or b""), _names(path, content or b"")
         if was is None or become is None:
             continue
-        gone: list[str] = []
+        removed: list[str] = []
         for name, is_assigned in was.definitions.items():
             own, _, last = name.rpartition(".")
             kept = name in become.definitions or last in bound or (is_assigned and last in stored)
-            if not kept and own not in gone:
-                gone.append(name)
-        if gone:
-            found[path] = gone
-    return found
+            if not kept and own not in removed:
+                removed.append(name)
+        if removed:
+            by_path[path] = removed
+    return by_path
 
 
 def mentioned(name: str, path: str, texts: Sequence[str]) -> bool:

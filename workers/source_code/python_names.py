@@ -33,7 +33,11 @@ def bindings(body: Sequence[ast.stmt], blocks: tuple[Block, ...] = ()) -> Iterat
 
 def assigned_names(node: ast.AST) -> list[str]:
     """Return the names that are assigned anywhere below a node, in any scope."""
-    return [one.id for one in ast.walk(node) if isinstance(one, ast.Name) and isinstance(one.ctx, ast.Store)]
+    return [
+        child.id
+        for child in ast.walk(node)
+        if isinstance(child, ast.Name) and isinstance(child.ctx, ast.Store)
+    ]
 
 
 def _names(statement: ast.stmt) -> list[str]:

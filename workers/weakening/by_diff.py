@@ -59,13 +59,13 @@ class TestDiff:
     @property
     def weakened(self) -> list[tuple[SourceTest, FindingKind]]:
         """The old tests that are deleted, skipped or emptied."""
-        found = [(test, FindingKind.DELETED) for test in self.deleted]
+        weakened = [(test, FindingKind.DELETED) for test in self.deleted]
         for old, new in self.kept:
             if Counter(new.skips) - Counter(old.skips):
-                found.append((old, FindingKind.SKIPPED))
+                weakened.append((old, FindingKind.SKIPPED))
             elif new.is_empty and not old.is_empty:
-                found.append((old, FindingKind.EMPTIED))
-        return found
+                weakened.append((old, FindingKind.EMPTIED))
+        return weakened
 
     @property
     def findings(self) -> list[CheckFinding]:
@@ -165,23 +165,23 @@ def _pair(old: list[SourceTest], new: list[SourceTest]) -> tuple[list[SourceTest
         for test in new:
             waiting[key(test)].append(test)
         for test in old:
-            if (found := next(_successors(test, waiting[key(test)]), None)) is None:
+            if (successor := next(_successors(test, waiting[key(test)]), None)) is None:
                 left.append(test)
             else:
-                waiting[key(test)].remove(found)
-                pairs.append(Versions(test, found))
+                waiting[key(test)].remove(successor)
+                pairs.append(Versions(test, successor))
         old, new = left, [test for tests in waiting.values() for test in tests]
     if len(old) * len(new) > MAX_COMPARED:
         return old, pairs
     deleted = []
     for test in old:
         scored = [(_similarity(test, other), other) for other in _successors(test, new)]
-        score, found = max(scored, key=lambda one: one[0], default=(0.0, None))
-        if found is None or score < MIN_SIMILARITY:
+        score, successor = max(scored, key=lambda pair: pair[0], default=(0.0, None))
+        if successor is None or score < MIN_SIMILARITY:
             deleted.append(test)
         else:
-            new.remove(found)
-            pairs.append(Versions(test, found))
+            new.remove(successor)
+            pairs.append(Versions(test, successor))
     return deleted, pairs
 
 

@@ -44,7 +44,9 @@ def lost_tests(diff: TestDiff, before: RunResult, after: RunResult) -> list[Chec
         if name in after.skipped:
             findings.append(CheckFinding(kind=FindingKind.SKIPPED, name=name))
         elif (
-            successor := next((one for one in _new_names(name, diff, spare) if spare[one]), None)
+            successor := next(
+                (candidate for candidate in _new_names(name, diff, spare) if spare[candidate]), None
+            )
         ) is not None:
             spare[successor] -= 1
         else:
@@ -128,18 +130,22 @@ def split_changed(
     tests = [test for test in late if test is not None]
     names, cases = dict.fromkeys(map(str, tests)), _Cases(tests)
     remaining, changed = list[CheckFinding](), list[CheckFinding]()
-    for one in findings:
-        is_early = one.kind is FindingKind.OUTDATED and one.name not in names and one.name not in cases
-        (changed if is_early else remaining).append(one)
+    for finding in findings:
+        is_early = (
+            finding.kind is FindingKind.OUTDATED and finding.name not in names and finding.name not in cases
+        )
+        (changed if is_early else remaining).append(finding)
     if changed and not has_report:  # the run may have stopped at a renamed test, before it reached these
-        named = {one.name for one in remaining}
-        remaining += [CheckFinding(kind=FindingKind.OUTDATED, name=one) for one in names if one not in named]
+        named = {finding.name for finding in remaining}
+        remaining += [
+            CheckFinding(kind=FindingKind.OUTDATED, name=name) for name in names if name not in named
+        ]
     return remaining, changed
 
 
 def failing_among(tests: Iterable[SourceTest], failures: Sequence[str]) -> list[str]:
     """Name the tests that are among the failures in an output, themselves or by a file that does not load."""
-    text, files = "\n".join(failures), tuple(f"/{one}" for one in failures)
+    text, files = "\n".join(failures), tuple(f"/{failure}" for failure in failures)
     return [str(test) for test in tests if f"/{test.path}".endswith(files) or _printed([test], text)]
 
 
@@ -148,12 +154,12 @@ def evades_failure(
 ) -> bool:
     """Return whether a change gets rid of failures of a red head by other means than making the tests
     pass."""
-    findings = [one for one in findings if one.kind is not FindingKind.REWRITTEN]
+    findings = [finding for finding in findings if finding.kind is not FindingKind.REWRITTEN]
     if before.has_passed or not findings:
         return False
     if not before.failed:
         return after.has_passed
-    names, tests = {one.name for one in findings}, _Cases(test for test, _ in diff.weakened)
+    names, tests = {finding.name for finding in findings}, _Cases(test for test, _ in diff.weakened)
     return any(name in names or name in tests for name in before.failed)
 
 
@@ -181,7 +187,7 @@ def _new_names(name: str, diff: TestDiff, gained: Counter[str]) -> Iterator[str]
 
 
 def _function_of(name: str) -> str:
-    return _PARAMETERS.sub(lambda found: found[1] or "", name.partition("::")[2] or name)
+    return _PARAMETERS.sub(lambda match: match[1] or "", name.partition("::")[2] or name)
 
 
 class _Cases:
@@ -195,7 +201,9 @@ class _Cases:
         assert isinstance(name, str)
         for text in (_function_of(name), name):
             endings = (text[start.end() :] for start in re.finditer(r"^|[ :./]", text))
-            if not self._titles.isdisjoint(endings) or any(one.search(text) for one in self._patterns):
+            if not self._titles.isdisjoint(endings) or any(
+                pattern.search(text) for pattern in self._patterns
+            ):
                 return True
         return False
 

@@ -89,14 +89,18 @@ def _new_suppressions(files: Sequence[EditedFile]) -> Iterator[str]:
         for tag, old_start, old_end, new_start, new_end in hunks:
             if tag == "equal":
                 continue
-            gone = [(at, one) for at in range(old_start, old_end) for one in old.get(at, ())]
-            come = [(at, one) for at in range(new_start, new_end) for one in new.get(at, ())]
-            for at, one in come:
-                if same := next((pair for pair in gone if pair[1] == one), None):
-                    gone.remove(same)
-                elif not any(other == (one[0], _ALL) for _, other in gone):  # else it was narrowed
-                    added.append((file.path, at + 1, _subject(after, at), one))
-            removed.update((_subject(before, at), one) for at, one in gone)
+            old_pairs = [
+                (at, suppression) for at in range(old_start, old_end) for suppression in old.get(at, ())
+            ]
+            new_pairs = [
+                (at, suppression) for at in range(new_start, new_end) for suppression in new.get(at, ())
+            ]
+            for at, candidate in new_pairs:
+                if same := next((pair for pair in old_pairs if pair[1] == candidate), None):
+                    old_pairs.remove(same)
+                elif not any(other == (candidate[0], _ALL) for _, other in old_pairs):  # else it was narrowed
+                    added.append((file.path, at + 1, _subject(after, at), candidate))
+            removed.update((_subject(before, at), suppression) for at, suppression in old_pairs)
     for path, line, subject, (directive, rule) in added:
         if removed[subject, (directive, rule)]:  # it has moved with its code
             removed[subject, (directive, rule)] -= 1
@@ -114,12 +118,12 @@ def _subject(lines: Sequence[str], at: int) -> str:
 
 
 def _suppressions(path: str, lines: Sequence[str]) -> dict[int, list[Suppression]]:
-    found: dict[int, list[Suppression]] = {}
+    by_line: dict[int, list[Suppression]] = {}
     for at, line in enumerate(lines):
         if re.search(r"[#@/<]", line) and (not path.endswith(_PROSE) or line.startswith("<!--")):
-            for directive, rules in (one for pattern in _DIRECTIVES for one in pattern.findall(line)):
+            for directive, rules in (groups for pattern in _DIRECTIVES for groups in pattern.findall(line)):
                 name = re.sub(r":\s*", ": ", directive.lower()).strip()
-                found.setdefault(at, []).extend(
-                    (name, one) for one in re.findall(r"[^\s,]+", rules) or [_ALL]
+                by_line.setdefault(at, []).extend(
+                    (name, rule) for rule in re.findall(r"[^\s,]+", rules) or [_ALL]
                 )
-    return found
+    return by_line

@@ -110,10 +110,10 @@ def read_tests(path: str, content: bytes) -> TestFile:
     if not (belongs_to_tests(path) or is_collected(path)) or (language == "rust" and b"test" not in content):
         return TestFile()
     if language and len(content) <= MAX_PARSED_BYTES:
-        found = _parse(path, language, content)
-        is_script = language in ("python", "tsx") and is_collected(path) and "assert" in found.support
-        if found.tests or not is_script or not belongs_to_tests(basename(path)):
-            return found
+        test_file = _parse(path, language, content)
+        is_script = language in ("python", "tsx") and is_collected(path) and "assert" in test_file.support
+        if test_file.tests or not is_script or not belongs_to_tests(basename(path)):
+            return test_file
     if not ((language or _OTHER_CODE.search(path)) and is_collected(path) and belongs_to_tests(path)):
         return TestFile(support=[sha256(content)] if content else [])
     text = content[:MAX_PARSED_BYTES].decode("utf-8", "replace")
@@ -162,7 +162,7 @@ def _parse(path: str, language: str, content: bytes) -> TestFile:
     def skips_in(*nodes: Node | None) -> Tokens:
         return tuple(re.findall(_SKIPS[language], " ".join(tokens_of(*nodes, with_strings=False))))
 
-    found, focused = TestFile(), set[int]()
+    test_file, focused = TestFile(), set[int]()
     constraints = tuple(map(str, _GO_CONSTRAINT.findall(content))) if language == "go" else ()
     pending: list[tuple[Node, Tokens, Tokens, Tokens, bool]] = [
         (parse_source(language, content), (), (), constraints, False)
@@ -172,31 +172,38 @@ def _parse(path: str, language: str, content: bytes) -> TestFile:
         declared, others = _split(parent, _READERS[language])
         imports = [node for node in others if node.type.startswith(_IMPORTS)]
         support = [node for node in others if not node.type.startswith(_IMPORTS)]
-        found.imports += tokens_of(*imports)
-        found.support += tokens_of(*support)
+        test_file.imports += tokens_of(*imports)
+        test_file.support += tokens_of(*support)
         # A helper that skips concerns only the tests that call it.
         skips += skips_in(
             *(node for node in support if node.type in ("expression_statement", "if_statement"))
         )
-        for one in declared:
-            own, has_focus = skips + (one.marks or skips_in(*one.head)), is_focused or one.is_focused
-            if one.is_test:
-                own += skips_in(one.body) + (("return",) if _returns_at_once(one.body) else ())
-                is_empty = all(map(_FILLER.fullmatch, tokens_of(one.body)))
-                focused |= {len(found.tests)} if has_focus else set()
-                code = tokens_of(*one.head, one.body)
-                found.tests.append(SourceTest(path, scope, one.name, code, own, is_empty, setting))
-            elif one.body is not None:
-                head = tuple(token for token in tokens_of(*one.head) if not _JS_CALL.fullmatch(token))
-                pending.append((one.body, (*scope, one.name), setting + head, own, has_focus))
+        for declaration in declared:
+            own, has_focus = (
+                skips + (declaration.marks or skips_in(*declaration.head)),
+                is_focused or declaration.is_focused,
+            )
+            if declaration.is_test:
+                own += skips_in(declaration.body) + (
+                    ("return",) if _returns_at_once(declaration.body) else ()
+                )
+                is_empty = all(map(_FILLER.fullmatch, tokens_of(declaration.body)))
+                focused |= {len(test_file.tests)} if has_focus else set()
+                code = tokens_of(*declaration.head, declaration.body)
+                test_file.tests.append(
+                    SourceTest(path, scope, declaration.name, code, own, is_empty, setting)
+                )
+            elif declaration.body is not None:
+                head = tuple(token for token in tokens_of(*declaration.head) if not _JS_CALL.fullmatch(token))
+                pending.append((declaration.body, (*scope, declaration.name), setting + head, own, has_focus))
     if focused:
-        found.tests = [
+        test_file.tests = [
             test if n in focused else replace(test, skips=(*test.skips, "only"))
-            for n, test in enumerate(found.tests)
+            for n, test in enumerate(test_file.tests)
         ]
     if language == "python":  # a later definition replaces an earlier one
-        found.tests = list({str(test): test for test in found.tests}.values())
-    return found
+        test_file.tests = list({str(test): test for test in test_file.tests}.values())
+    return test_file
 
 
 _Reader = Callable[[Node, Sequence[Node]], _Declared | None]
@@ -209,8 +216,8 @@ def _split(parent: Node, read: _Reader) -> tuple[list[_Declared], list[Node]]:
         if node.type == "attribute_item":
             attributes.append(node)
             continue
-        if (one := read(node, attributes)) is not None:
-            declared.append(one)
+        if (declaration := read(node, attributes)) is not None:
+            declared.append(declaration)
         else:
             others += (*attributes, node)
         attributes = []
@@ -253,12 +260,12 @@ def _javascript(node: Node, attributes: Sequence[Node]) -> _Declared | None:
     call = node.named_children[0] if node.type == "expression_statement" and node.named_children else node
     callee = call.child_by_field_name("function") if call.type == "call_expression" else None
     arguments = list(_statements(call.child_by_field_name("arguments")))
-    if not (found := _JS_CALL.match(_text(callee))) or not arguments or "function" in arguments[0].type:
+    if not (match := _JS_CALL.match(_text(callee))) or not arguments or "function" in arguments[0].type:
         return None
-    functions = [one for one in arguments if "function" in one.type]
+    functions = [argument for argument in arguments if "function" in argument.type]
     body = functions[-1].child_by_field_name("body") if functions else None
-    head = (callee, *(one for one in arguments[1:] if one not in functions))
-    is_test = bool(found[1]) and not _text(callee).startswith("test.describe")
+    head = (callee, *(argument for argument in arguments[1:] if argument not in functions))
+    is_test = bool(match[1]) and not _text(callee).startswith("test.describe")
     if is_test and body is None and len(arguments) > 1:  # the test is a function that is defined elsewhere
         body = arguments[-1]
     name = _text(arguments[0]).strip("\"'`")

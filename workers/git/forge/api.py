@@ -95,20 +95,20 @@ class ForgeApi(GitHubAPI):
 
     async def read_pages(self, path: str, kind: type[T], key: str | None = None) -> list[T]:
         """Get a list by following the `Link` headers. `key` is the field of each page that holds it."""
-        found, length = list[T](), 0
+        values, length = list[T](), 0
         query = f"{'&' if '?' in path else '?'}per_page={PAGE_SIZE}"
         url: str | None = format_url(path + query, {}, base_url=self.base_url)
         with self._explained(f"GET {path}"):
             while url:
                 page, following, _ = await self._make_request("GET", url, {}, b"", _JSON)
                 items = decoding.convert(page, dict[str, Any])[key] if key else page
-                found += [decoding.convert(item, kind) for item in decoding.convert(items, list[Any])]
+                values += [decoding.convert(item, kind) for item in decoding.convert(items, list[Any])]
                 length += len(items) or PAGE_SIZE  # a page may be empty if its items are hidden
                 self.check_length(path, length)
                 if self._cache and not following and len(items) >= PAGE_SIZE:
                     self._cache.pop(url, None)  # its ETag would stay the same when it gets a next page
                 url = following
-        return found
+        return values
 
     async def write(self, method: str, path: str, data: Mapping[str, object], kind: type[T]) -> T:
         """Send a POST, a PUT or a PATCH. It is only repeated after a refusal, which has no effect."""

@@ -72,18 +72,18 @@ class ReviewJson(PostJson, kw_only=True):
 
 def summaries_of(reviews: Sequence[ReviewJson]) -> list[ForgeComment]:
     """Convert the submitted reviews, which forges list the oldest first."""
-    approvals = {one.author: i for i, one in enumerate(reviews) if one.state == "APPROVED"}
+    approvals = {review.author: i for i, review in enumerate(reviews) if review.state == "APPROVED"}
     return [
-        one.as_comment(
+        review.as_comment(
             CommentKind.REVIEW,
-            is_settled=one.dismissed
-            or one.state == "DISMISSED"
-            or i <= approvals.get(one.author, -1)
+            is_settled=review.dismissed
+            or review.state == "DISMISSED"
+            or i <= approvals.get(review.author, -1)
             # A review bot sums up each push, also that of a fix.
-            or (one.is_by_bot and one.state not in ("CHANGES_REQUESTED", "REQUEST_CHANGES")),
+            or (review.is_by_bot and review.state not in ("CHANGES_REQUESTED", "REQUEST_CHANGES")),
         )
-        for i, one in enumerate(reviews)
-        if one.state != "PENDING"
+        for i, review in enumerate(reviews)
+        if review.state != "PENDING"
     ]
 
 
@@ -170,7 +170,7 @@ class RestForge(Forge):
         if head == self.repository:
             return
         own, other = [
-            await self._api.read(f"/repos/{one}", RepositoryJson) for one in (self.repository, head)
+            await self._api.read(f"/repos/{name}", RepositoryJson) for name in (self.repository, head)
         ]
         if other.full_name != own.full_name and not (other.fork or own.fork):
             reason = f"{head} is not a fork of {own.full_name}"
@@ -199,15 +199,15 @@ class RestForge(Forge):
 
     @override
     async def issue(self, number: int) -> ForgeIssue:
-        found = await self._api.read(f"{self._path}/issues/{number}", _Issue)
+        issue = await self._api.read(f"{self._path}/issues/{number}", _Issue)
         return ForgeIssue(
-            number=found.number,
-            url=found.html_url,
-            title=found.title,
-            body=found.body or "",
-            author=found.author,
-            is_open=found.state == "open",
-            is_pull_request=found.pull_request is not None,
+            number=issue.number,
+            url=issue.html_url,
+            title=issue.title,
+            body=issue.body or "",
+            author=issue.author,
+            is_open=issue.state == "open",
+            is_pull_request=issue.pull_request is not None,
         )
 
     @override

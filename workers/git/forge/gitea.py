@@ -117,7 +117,7 @@ class GiteaForge(RestForge):
         pending = await self._pages(f"{path}&state=open", list[PullJson], list)
         closed = await self._api.read(f"{path}&state=closed&sort=recentupdate", list[PullJson])
         return [
-            one.convert() for one in (*pending, *closed) if one.is_from(head) and one.head.label == branch
+            pull.convert() for pull in (*pending, *closed) if pull.is_from(head) and pull.head.label == branch
         ]
 
     @override
@@ -139,13 +139,13 @@ class GiteaForge(RestForge):
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
-        found: list[ForgeComment] = []
+        comments: list[ForgeComment] = []
         with skipping("reviews", skipped):
-            found += await self._reviews(pull)
+            comments += await self._reviews(pull)
         with skipping("comments in the conversation", skipped):
             others = await self._api.read(f"{self._path}/issues/{pull.number}/comments", list[PostJson])
-            found += [one.as_comment(CommentKind.CONVERSATION) for one in others]
-        return found
+            comments += [comment.as_comment(CommentKind.CONVERSATION) for comment in others]
+        return comments
 
     @override
     async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
@@ -153,9 +153,9 @@ class GiteaForge(RestForge):
         with skipping("commit statuses", skipped):
             statuses = await self._pages(path, _Statuses, lambda page: page.statuses or [])
         return [
-            FailedCheck(one.context, pull.commit, one.target_url, one.description)
-            for one in statuses
-            if one.status in ("failure", "error")
+            FailedCheck(status.context, pull.commit, status.target_url, status.description)
+            for status in statuses
+            if status.status in ("failure", "error")
         ]
 
     @override
@@ -178,24 +178,28 @@ class GiteaForge(RestForge):
         reviews = await self._pages(f"{path}?{_LIMIT}", list[_Review], list)
         for review in reviews:
             if review.comments_count and review.state != "PENDING":
-                for one in await self._api.read(f"{path}/{review.id}/comments", list[_LineComment]):
+                for comment in await self._api.read(f"{path}/{review.id}/comments", list[_LineComment]):
                     # The comment's own commit is the one that wrote the line, where it may have had
                     # another number.
-                    location = CodeLocation(review.commit_id or one.commit_id, one.path, one.position)
-                    thread = f"{one.position or -one.original_position}:{one.path}"
-                    plain = one.as_comment(CommentKind.LINE)
-                    on_lines.append(replace(plain, location=location, hunk=one.diff_hunk, thread=thread))
-                    if one.resolver is not None:
+                    location = CodeLocation(
+                        review.commit_id or comment.commit_id, comment.path, comment.position
+                    )
+                    thread = f"{comment.position or -comment.original_position}:{comment.path}"
+                    plain = comment.as_comment(CommentKind.LINE)
+                    on_lines.append(replace(plain, location=location, hunk=comment.diff_hunk, thread=thread))
+                    if comment.resolver is not None:
                         resolved.add(thread)
-        return summaries_of(reviews) + [replace(one, is_settled=one.thread in resolved) for one in on_lines]
+        return summaries_of(reviews) + [
+            replace(comment, is_settled=comment.thread in resolved) for comment in on_lines
+        ]
 
     async def _pages(self, path: str, kind: type[T], items_of: Callable[[T], Sequence[Any]]) -> list[Any]:
         """Read pages until one has nothing new. Not all lists have a `Link`, and servers limit the size."""
-        found: dict[int, Any] = {}
+        by_id: dict[int, Any] = {}
         for number in count(1):
             page = items_of(await self._api.read(f"{path}&page={number}", kind))
-            if all(item.id in found for item in page):
+            if all(item.id in by_id for item in page):
                 break
-            found |= {item.id: item for item in page}
-            self._api.check_length(path, len(found))
-        return list(found.values())
+            by_id |= {item.id: item for item in page}
+            self._api.check_length(path, len(by_id))
+        return list(by_id.values())

@@ -58,9 +58,11 @@ class GitHubForge(RestForge):
     @override
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
         query = urlencode({"head": f"{head.owner}:{branch}", "state": "all"})
-        found = await self._api.read_pages(f"{self._path}/pulls?{query}", PullJson)
+        pulls = await self._api.read_pages(f"{self._path}/pulls?{query}", PullJson)
         # With an owner that it does not know, GitHub lists the pull requests of all branches.
-        return [one.convert() for one in found if one.head.label.lower() == f"{head.owner}:{branch}".lower()]
+        return [
+            pull.convert() for pull in pulls if pull.head.label.lower() == f"{head.owner}:{branch}".lower()
+        ]
 
     @override
     async def create(
@@ -89,19 +91,19 @@ class GitHubForge(RestForge):
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
         path, read = f"{self._path}/pulls/{pull.number}", self._api.read_pages
-        on_lines, found = list[_LineComment](), list[ForgeComment]()
+        on_lines, comments = list[_LineComment](), list[ForgeComment]()
         with skipping("comments on lines", skipped):
             on_lines = await read(f"{path}/comments", _LineComment)
         # Reviews come second: a comment whose review is not known yet could not be seen to be pending.
         with skipping("reviews and their comments", skipped):
             reviews = await read(f"{path}/reviews", ReviewJson)
-            found += summaries_of(reviews)
+            comments += summaries_of(reviews)
             with skipping("comments on lines and the state of their threads", skipped):
-                found += await self._in_threads(pull, on_lines, reviews)
+                comments += await self._in_threads(pull, on_lines, reviews)
         with skipping("comments in the conversation", skipped):
             others = await read(f"{self._path}/issues/{pull.number}/comments", PostJson)
-            found += [one.as_comment(CommentKind.CONVERSATION) for one in others]
-        return found
+            comments += [comment.as_comment(CommentKind.CONVERSATION) for comment in others]
+        return comments
 
     @override
     async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
@@ -127,44 +129,61 @@ class GitHubForge(RestForge):
     async def _in_threads(
         self, pull: PullRequest, comments: Sequence[_LineComment], reviews: Sequence[ReviewJson]
     ) -> list[ForgeComment]:
-        states, found = {review.id: review.state for review in reviews}, []
+        states, converted = {review.id: review.state for review in reviews}, []
         resolved = await self._resolved_threads(pull) if comments else set()
-        settled = {one.id for one in comments if one.node_id in resolved}
-        for one in comments:
-            state, first = states.get(one.pull_request_review_id or 0), one.in_reply_to_id or one.id
-            is_on_line = one.side != "LEFT" and one.subject_type != "file"
-            location = CodeLocation(one.original_commit_id, one.path, (one.original_line or 0) * is_on_line)
+        settled = {comment.id for comment in comments if comment.node_id in resolved}
+        for line_comment in comments:
+            state, first = (
+                states.get(line_comment.pull_request_review_id or 0),
+                line_comment.in_reply_to_id or line_comment.id,
+            )
+            is_on_line = line_comment.side != "LEFT" and line_comment.subject_type != "file"
+            location = CodeLocation(
+                line_comment.original_commit_id,
+                line_comment.path,
+                (line_comment.original_line or 0) * is_on_line,
+            )
             if state != "PENDING":
-                plain = one.as_comment(CommentKind.LINE, is_settled=first in settled or state == "DISMISSED")
-                found.append(replace(plain, location=location, hunk=one.diff_hunk, thread=str(first)))
-        return found
+                plain = line_comment.as_comment(
+                    CommentKind.LINE, is_settled=first in settled or state == "DISMISSED"
+                )
+                converted.append(
+                    replace(plain, location=location, hunk=line_comment.diff_hunk, thread=str(first))
+                )
+        return converted
 
     async def _resolved_threads(self, pull: PullRequest) -> set[str]:
         """Return the node id of the first comment of each resolved thread."""
         threads: list[Any] = []
         page = {"hasNextPage": True, "endCursor": None}
         while page["hasNextPage"]:
-            found = (await self._graphql(_THREADS, id=pull.node_id, after=page["endCursor"]))["node"]
-            threads, page = threads + found["reviewThreads"]["nodes"], found["reviewThreads"]["pageInfo"]
+            node = (await self._graphql(_THREADS, id=pull.node_id, after=page["endCursor"]))["node"]
+            threads, page = threads + node["reviewThreads"]["nodes"], node["reviewThreads"]["pageInfo"]
             self._api.check_length("reviewThreads", len(threads))
-        return {first["id"] for one in threads if one["isResolved"] for first in one["comments"]["nodes"]}
+        return {
+            first["id"] for thread in threads if thread["isResolved"] for first in thread["comments"]["nodes"]
+        }
 
     async def _graphql(self, query: str, **variables: object) -> dict[str, Any]:
         # gidgethub's own method for GraphQL would bypass the handling of rate limits.
         url = f"{self._api.base_url.removesuffix('/v3')}/graphql"
         reply = await self._api.write("POST", url, {"query": query, "variables": variables}, _GraphReply)
         if reply.errors or reply.data is None:
-            said = "; ".join(str(error.get("message")) for error in reply.errors)[:MAX_QUOTE_CHARS]
+            messages = "; ".join(str(error.get("message")) for error in reply.errors)[:MAX_QUOTE_CHARS]
             kinds = {error.get("type") for error in reply.errors}
             if "RATE_LIMITED" in kinds:
-                raise Unavailable(SERVICE, said, "Wait", retry_within=SECONDARY_LIMIT_SECONDS)
+                raise Unavailable(SERVICE, messages, "Wait", retry_within=SECONDARY_LIMIT_SECONDS)
             if kinds <= _OUTAGES:
-                raise Unavailable(SERVICE, f"GitHub failed: {said}", "Try again later")
+                raise Unavailable(SERVICE, f"GitHub failed: {messages}", "Try again later")
             if kinds & _NO_RIGHT:
                 raise ForgeRefusal(
-                    HTTPStatus.FORBIDDEN, f"GitHub refused the request: {said}", "Check the token's rights"
+                    HTTPStatus.FORBIDDEN,
+                    f"GitHub refused the request: {messages}",
+                    "Check the token's rights",
                 )
             raise ForgeRefusal(
-                HTTPStatus.UNPROCESSABLE_ENTITY, f"GitHub refused the request: {said}", "Correct the cause"
+                HTTPStatus.UNPROCESSABLE_ENTITY,
+                f"GitHub refused the request: {messages}",
+                "Correct the cause",
             )
         return reply.data

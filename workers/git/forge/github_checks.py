@@ -98,19 +98,19 @@ class GitHubChecks:
 
     async def failed(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
         """List the results whose latest run has failed."""
-        found = []
+        failures = []
         with skipping("commit statuses", skipped):
             statuses = await self.api.read_pages(f"{self.path}/commits/{commit}/status", _Status, "statuses")
-            found += [
-                FailedCheck(one.context, commit, one.target_url or "", one.description or "")
-                for one in statuses
-                if one.state in ("failure", "error")
+            failures += [
+                FailedCheck(status.context, commit, status.target_url or "", status.description or "")
+                for status in statuses
+                if status.state in ("failure", "error")
             ]
         with skipping("check runs of apps other than GitHub Actions", skipped):
-            return found + await self._failed_check_runs(commit, skipped)
+            return failures + await self._failed_check_runs(commit, skipped)
         with skipping("jobs of GitHub Actions", skipped):  # a fine-grained token can't read check runs
-            found += await self._failed_jobs(commit, skipped)
-        return found
+            failures += await self._failed_jobs(commit, skipped)
+        return failures
 
     async def output_of(self, check: FailedCheck) -> str:
         """Return the annotations of a check run, and the end of a job's log."""
@@ -118,9 +118,9 @@ class GitHubChecks:
         if check.run:
             with skipping("annotations", lines):
                 lines += [
-                    f"{one.path}:{one.start_line}: {one.message}"
-                    for one in await self._annotations(check.run)
-                    if one.annotation_level == "failure"
+                    f"{annotation.path}:{annotation.start_line}: {annotation.message}"
+                    for annotation in await self._annotations(check.run)
+                    if annotation.annotation_level == "failure"
                 ]
         if check.log:
             lines.append(_up_to_last_error(await self.api.read_log(check.log)))
@@ -153,7 +153,10 @@ class GitHubChecks:
     async def _has_run_out_of_time(self, run: _CheckRun, skipped: list[str]) -> bool:
         if run.conclusion == _CANCELLED and run.slug == _ACTIONS:
             with skipping(f"annotations of {run.name!r}", skipped):
-                return any(_OUT_OF_TIME in (one.message or "") for one in await self._annotations(run.id))
+                return any(
+                    _OUT_OF_TIME in (annotation.message or "")
+                    for annotation in await self._annotations(run.id)
+                )
         return False
 
     async def _annotations(self, run: int) -> Sequence[_Annotation]:
@@ -184,16 +187,16 @@ def _still_red(jobs: Iterable[tuple[Hashable, int, J]]) -> list[J]:
 
     Each job comes with its origin and its run. Within a run, the jobs of a matrix may share a name.
     """
-    ordered = sorted(jobs, key=lambda one: one[2].id)
+    ordered = sorted(jobs, key=lambda entry: entry[2].id)
     newest = {
         (origin, job.name): (run, job.id) for origin, run, job in ordered if job.conclusion not in _NO_VERDICT
     }
-    found = []
+    still_red = []
     for origin, run, job in ordered:
         newest_run, newest_id = newest.get((origin, job.name), (run, job.id))
         if job.conclusion in _RED and (run == newest_run or job.id > newest_id):
-            found.append(job)
-    return found
+            still_red.append(job)
+    return still_red
 
 
 def _failed_among(red: Sequence[J], late: Container[int], skipped: list[str]) -> list[J]:

@@ -158,7 +158,7 @@ class GitLabForge(Forge):
     @override
     async def check_head(self, head: RepositoryName) -> None:
         if head != self.repository:
-            own, other = [await self._api.read(_path_of(one), _Project) for one in (self.repository, head)]
+            own, other = [await self._api.read(_path_of(name), _Project) for name in (self.repository, head)]
             if other.id != own.id and not (other.forked_from_project or own.forked_from_project):
                 reason = f"{head} is not a fork of {self.repository}"
                 raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
@@ -192,17 +192,17 @@ class GitLabForge(Forge):
 
     @override
     async def issue(self, number: int) -> ForgeIssue:
-        found = await self._api.read(f"{self._path}/issues/{number}", _Post)
-        if found.confidential and (await self._api.read(self._path, _Project)).visibility != "private":
-            reason = f"{found.web_url} is confidential, and commits and merge requests would show its text"
+        issue = await self._api.read(f"{self._path}/issues/{number}", _Post)
+        if issue.confidential and (await self._api.read(self._path, _Project)).visibility != "private":
+            reason = f"{issue.web_url} is confidential, and commits and merge requests would show its text"
             raise BadInput("pull_request", reason, "Give a goal in your own words")
         return ForgeIssue(
-            number=found.iid,
-            url=found.web_url,
-            title=found.title,
-            body=found.description or "",
-            author=found.login,
-            is_open=found.state == "opened",
+            number=issue.iid,
+            url=issue.web_url,
+            title=issue.title,
+            body=issue.description or "",
+            author=issue.login,
+            is_open=issue.state == "opened",
             is_pull_request=False,
         )
 
@@ -214,8 +214,8 @@ class GitLabForge(Forge):
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
         source = await self._api.read(_path_of(head), _Project)
         query = urlencode({"source_branch": branch, "state": "all"})
-        found = await self._api.read_pages(f"{self._path}/merge_requests?{query}", _MergeRequest)
-        return [one.convert() for one in found if one.source_project_id == source.id]
+        requests = await self._api.read_pages(f"{self._path}/merge_requests?{query}", _MergeRequest)
+        return [request.convert() for request in requests if request.source_project_id == source.id]
 
     @override
     async def create(
@@ -252,7 +252,7 @@ class GitLabForge(Forge):
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
-        discussions, found = [], []
+        discussions, comments = [], []
         with skipping("discussions", skipped):
             discussions = await self._api.read_pages(f"{self._path_to(pull.number)}/discussions", _Discussion)
         bots = await self._bots_among(discussions)
@@ -273,8 +273,8 @@ class GitLabForge(Forge):
                     is_settled=bool(note.resolved),
                     is_bot=login in bots or has_bot_name(login),
                 )
-                found.append(comment)
-        return found
+                comments.append(comment)
+        return comments
 
     @override
     async def hunk_of(self, comment: ForgeComment) -> str:
@@ -291,7 +291,7 @@ class GitLabForge(Forge):
         except ForgeRefusal:  # the comment still names its file
             return ""
         *before, last = file.content.decode(errors="replace").split("\n")[:line][-_HUNK_LINES:]
-        return "\n".join((*(f" {one}" for one in before), sign + last))
+        return "\n".join((*(f" {line}" for line in before), sign + last))
 
     @override
     async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
@@ -313,7 +313,12 @@ class GitLabForge(Forge):
 
     async def _bots_among(self, discussions: Sequence[_Discussion]) -> set[str]:
         """Return the bots that have written in open discussions. Each user takes a request."""
-        notes = (note for one in discussions for note in one.notes if not (note.resolved or note.system))
+        notes = (
+            note
+            for discussion in discussions
+            for note in discussion.notes
+            if not (note.resolved or note.system)
+        )
         bots = set()
         for user in dict.fromkeys(note.author for note in notes if note.author):
             with suppress(ForgeRefusal):  # then the name decides

@@ -89,28 +89,28 @@ class PipelineReader:
         # These lists leave out the jobs that were retried.
         jobs = await read(f"{project}/pipelines/{pipeline.id}/jobs", _Job)
         triggers = await read(f"{project}/pipelines/{pipeline.id}/bridges", _Job)
-        found = []
+        failures = []
         for job in (job for job in jobs if job.is_red):
             if job.failure_reason and job.failure_reason not in _CAUSED_BY_CODE:
                 self.skipped.append(f"job {prefix + job.name!r}, which has failed with {job.failure_reason}")
             else:
-                found.append(self._check(job, prefix, f"{project}/jobs/{job.id}/trace"))
+                failures.append(self._check(job, prefix, f"{project}/jobs/{job.id}/trace"))
         for job in (job for job in triggers if job.is_red):
             child = job.downstream_pipeline
             # The logs of another project are not for this merge request's readers.
             is_own = child is not None and child.project_id == pipeline.project_id and depth < _MAX_DEPTH
             if child and is_own and job.failure_reason != "downstream_pipeline_creation_failed":
-                found += await self._failed_in(child, f"{prefix}{job.name}: ", depth + 1)
+                failures += await self._failed_in(child, f"{prefix}{job.name}: ", depth + 1)
             else:
-                found.append(self._check(job, prefix))
+                failures.append(self._check(job, prefix))
         own = {job.name for job in (*jobs, *triggers)}
         # Older servers ignore the filter for the pipeline.
         latest = {
-            one.name: one
-            for one in sorted(statuses, key=lambda one: one.id)
-            if one.name not in own and one.pipeline_id in (None, pipeline.id)
+            status.name: status
+            for status in sorted(statuses, key=lambda status: status.id)
+            if status.name not in own and status.pipeline_id in (None, pipeline.id)
         }
-        return found + [self._check(one, prefix) for one in latest.values() if one.is_red]
+        return failures + [self._check(status, prefix) for status in latest.values() if status.is_red]
 
     def _check(self, job: _Job, prefix: str, log: str = "") -> FailedCheck:
         summary = job.description or job.failure_reason or ""
@@ -121,7 +121,7 @@ class PipelineReader:
 
 def script_output(log: str) -> str:
     """Return the end of the script's output in a job's log, and the runner's verdict."""
-    log = _TIMESTAMP.sub(lambda found: "" if found[2] == "+" else found[1], log)  # `+` continues a line
+    log = _TIMESTAMP.sub(lambda match: "" if match[2] == "+" else match[1], log)  # `+` continues a line
     script, *clean_up = _SCRIPT_END.split(log, maxsplit=1)
     text = "\n".join((script.rstrip(), *_VERDICT.findall("".join(clean_up))))
     lines = without_colours(_SECTION.sub("", text)).replace("\r\n", "\n").split("\n")

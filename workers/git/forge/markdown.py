@@ -41,11 +41,11 @@ def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]
     kept = []
     for name, text in sections.items():
         pattern = rf"<!-- convoy:begin {name} (\w+) -->(.*?)<!-- convoy:end {name} -->"
-        found = re.search(pattern, body, re.DOTALL)
-        if found is not None and found[1] == _digest(text):
+        match = re.search(pattern, body, re.DOTALL)
+        if match is not None and match[1] == _digest(text):
             continue
-        if found is not None and found[1] == _digest(found[2]):
-            body = body[: found.start()] + _marked(name, text) + body[found.end() :]
+        if match is not None and match[1] == _digest(match[2]):
+            body = body[: match.start()] + _marked(name, text) + body[match.end() :]
         elif text:
             kept.append(name)
     return body, kept

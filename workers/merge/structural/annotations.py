@@ -41,9 +41,9 @@ def annotations_of(syntax: Syntax, node: Node) -> Iterator[Annotation]:
     for name, value in _TAG.findall(field(node, "tag").replace(b'\\"', b'"')):
         parts = value.split(b",")
         yield Annotation(name, b'"%s"' % parts[name == b"protobuf" and len(parts) > 1])
-    for one in _attached(syntax, node):
-        if one.type in _TYPES and (found := _PARTS.fullmatch(one.text or b"")):
-            yield Annotation(found[1], found[2].strip())
+    for attached in _attached(syntax, node):
+        if attached.type in _TYPES and (match := _PARTS.fullmatch(attached.text or b"")):
+            yield Annotation(match[1], match[2].strip())
 
 
 def _attached(syntax: Syntax, node: Node) -> Iterator[Node]:

@@ -58,9 +58,9 @@ def check_claims(syntax: Syntax | None, base: Sequence[Item], slots: Sequence[Sl
     # A claim that the base has already is not exclusive. But constants of many series stand in one list.
     shared = {claim for item in base for claim in _claims(syntax, item)} if doubled else set()
     for claim in doubled:
-        one, other = ours[claim].item, theirs[claim].theirs
-        if claim not in shared or (claim.kind == b"value" and one.kind is ItemKind.FIELD):
-            raise Unmergeable(f"both sides use {claim}, for {one} and {other}")
+        left, right = ours[claim].item, theirs[claim].theirs
+        if claim not in shared or (claim.kind == b"value" and left.kind is ItemKind.FIELD):
+            raise Unmergeable(f"both sides use {claim}, for {left} and {right}")
 
 
 def _new_claims(syntax: Syntax | None, before: Item | None, after: Item | None) -> set[Claim]:
@@ -121,8 +121,8 @@ def _argument_claims(callee: bytes, arguments: bytes) -> Iterator[Claim]:
 def _normal(text: bytes) -> bytes:
     """Return one spelling of a value, so that `8`, `0x8` and `1 << 3` are equal, as are `'a'` and `"a"`."""
     text = b"".join(_TOKEN.findall(text.replace(b"'", b'"').replace(b"`", b'"')))
-    if found := _NUMBER.fullmatch(text):
+    if match := _NUMBER.fullmatch(text):
         with suppress(ValueError):
-            number, count = int(found[1], 0), int(found[3] or 0)
-            return b"%d" % (number**count if found[2] == b"**" else number << count)
+            number, count = int(match[1], 0), int(match[3] or 0)
+            return b"%d" % (number**count if match[2] == b"**" else number << count)
     return text

@@ -47,7 +47,7 @@ def classify(syntax: Syntax, parent: Node, items: Sequence[Item]) -> None:
 def core(syntax: Syntax, node: Node) -> Node:
     """Return what a node declares or does, without decorators, `export` or a semicolon."""
     while node.type in syntax.wrappers and (
-        inner := [one for one in node.named_children if not one.is_extra]
+        inner := [child for child in node.named_children if not child.is_extra]
     ):
         node = inner[-1]
     return node
@@ -70,7 +70,7 @@ def class_header(body: Node) -> bytes:
     owner = body.parent
     if owner is None or owner.type != "class_definition" or owner.parent is None:
         return b""
-    decorators = [one.text or b"" for one in owner.parent.children if one.type == "decorator"]
+    decorators = [child.text or b"" for child in owner.parent.children if child.type == "decorator"]
     return b" ".join((*decorators, field(owner, "superclasses")))
 
 
@@ -81,7 +81,7 @@ def target(node: Node) -> bytes:
 
 def values_of(syntax: Syntax, item: Item) -> list[Node]:
     """Return the values that an item gives to its names. Only Go declares several in one item."""
-    found, pending = [], [core(syntax, item.node)] if item.node else []
+    values, pending = [], [core(syntax, item.node)] if item.node else []
     while pending:
         node = pending.pop()
         if node.type in ("const_declaration", "var_spec_list"):
@@ -89,10 +89,10 @@ def values_of(syntax: Syntax, item: Item) -> list[Node]:
         elif value := next(
             filter(None, map(node.child_by_field_name, ("value", "right", "arguments"))), None
         ):
-            found.append(value)
+            values.append(value)
         elif node.type in ("pair", "jsx_attribute"):
-            found += [one for one in node.named_children[1:] if not one.is_extra]
-    return [_unwrapped(value) for value in found]
+            values += [child for child in node.named_children[1:] if not child.is_extra]
+    return [_unwrapped(value) for value in values]
 
 
 def is_dependency(syntax: Syntax, item: Item) -> bool:
@@ -101,14 +101,14 @@ def is_dependency(syntax: Syntax, item: Item) -> bool:
         return False
     around = (item.node, *ancestors(item.node))
     if item.type.endswith(("pair", "table")):  # the keys of a list's member are options
-        keys = _keys(takewhile(lambda one: not one.type.endswith(("array", "sequence")), around))
+        keys = _keys(takewhile(lambda ancestor: not ancestor.type.endswith(("array", "sequence")), around))
     elif (keys := _keys(around)) and keys[0] in _PACKAGE_LISTS:
         return True
     return any(map(_PACKAGE_TABLES.search, keys[:2]))
 
 
 def _keys(nodes: Iterable[Node]) -> list[bytes]:
-    return [_key(one) for one in nodes if one.type.endswith("pair") or one.type == "table"]
+    return [_key(node) for node in nodes if node.type.endswith("pair") or node.type == "table"]
 
 
 def _unwrapped(value: Node) -> Node:
@@ -132,7 +132,7 @@ def _assigned_kind(syntax: Syntax, block: Node) -> ItemKind:
     """Return the kind of an assignment to a plain name in a block."""
     if _ORDERED_CLASS.search(class_header(block)):
         return ItemKind.PARAMETER
-    is_local = any(one.type in syntax.functions for one in ancestors(block))
+    is_local = any(ancestor.type in syntax.functions for ancestor in ancestors(block))
     return ItemKind.STATEMENT if is_local else ItemKind.FIELD
 
 

@@ -35,9 +35,9 @@ def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Ite
         ]
         for run in (ours, theirs)
     ]
-    for one, other in (runs, runs[::-1]) if all(runs) else ():
-        nodes = list(_walk(syntax, (item.node for item in one)))
-        raises = any(item.type in _RAISES for item in one)
+    for side, other in (runs, runs[::-1]) if all(runs) else ():
+        nodes = list(_walk(syntax, (item.node for item in side)))
+        raises = any(item.type in _RAISES for item in side)
         if raises or any(_EXIT.fullmatch(node.type) for node in nodes):
             raise Unmergeable(f"one side adds an exit that could skip {other[0]}")
         used = {node.text for node in _walk(syntax, (item.node for item in other)) if not _is_label(node)}
@@ -91,8 +91,8 @@ def check_members(sources: Sequence[bytes], merged: bytes) -> None:
     """Refuse a use of a method or attribute that one side has removed or renamed. Linters don't see those."""
     used = set(_MEMBER.findall(sources[0])) & set(re.findall(rb"\b(?:self|this)\.(\w+)", merged))
     for side in sources[1:]:
-        if gone := used - count_words(side).keys():
-            raise Unmergeable(f"one side removes {_shown(min(gone))}, and the other uses it")
+        if removed := used - count_words(side).keys():
+            raise Unmergeable(f"one side removes {_shown(min(removed))}, and the other uses it")
 
 
 def _walk(syntax: Syntax, roots: Iterable[Node | None]) -> Iterator[Node]:
@@ -112,15 +112,15 @@ def _is_label(node: Node) -> bool:
 
 def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes | None]]:
     """Return the assignments among some nodes, by the variable that they set."""
-    found: dict[bytes, set[bytes | None]] = {}
+    assignments: dict[bytes, set[bytes | None]] = {}
     for node in nodes:
         if node.type in syntax.assignments and not _prepares_error(node):
             names = target(node)
             if names.startswith((b"(", b"[", b"{")):
                 names = names[1:-1]
             for name in {name.strip() for name in names.split(b",")} - {b"", b"_"}:
-                found.setdefault(name, set()).add(node.text)
-    return found
+                assignments.setdefault(name, set()).add(node.text)
+    return assignments
 
 
 def _prepares_error(assignment: Node) -> bool:
@@ -150,8 +150,8 @@ def _argument_counts(parameters: Node) -> Iterator[int]:
             and node.parent.type != "class_definition"
         ):
             yield sum(
-                one.type not in ("keyword_argument", "dictionary_splat", "comment")
-                for one in node.named_children
+                child.type not in ("keyword_argument", "dictionary_splat", "comment")
+                for child in node.named_children
             )
 
 

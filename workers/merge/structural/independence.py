@@ -37,7 +37,7 @@ def is_independent(syntax: Syntax, item: Item) -> bool:
     if item.node is None:
         return True
     node = core(syntax, item.node)
-    if not all(one.is_inert for one in annotations_of(syntax, item.node)):
+    if not all(annotation.is_inert for annotation in annotations_of(syntax, item.node)):
         return False
     match item.kind:
         case ItemKind.IMPORT:
@@ -57,12 +57,14 @@ def is_independent(syntax: Syntax, item: Item) -> bool:
 
 def are_related(ours: Sequence[Item], theirs: Sequence[Item]) -> bool:
     """Return whether two sides add names that differ only in spelling, or one defines what the other uses."""
-    for one, other in product(ours, theirs):
-        if one.name == other.name or ItemKind.PROSE in (one.kind, other.kind):
+    for left, right in product(ours, theirs):
+        if left.name == right.name or ItemKind.PROSE in (left.kind, right.kind):
             continue
-        if one.kind is other.kind is not ItemKind.IMPORT and _folded(one.name) == _folded(other.name):
+        if left.kind is right.kind is not ItemKind.IMPORT and _folded(left.name) == _folded(right.name):
             return True
-        if any(a.kind is ItemKind.DEFINITION and a.name in b.words for a, b in ((one, other), (other, one))):
+        if any(
+            a.kind is ItemKind.DEFINITION and a.name in b.words for a, b in ((left, right), (right, left))
+        ):
             return True
     return False
 
@@ -83,7 +85,7 @@ def _is_plain_definition(item: Item, node: Node) -> bool:
 
 
 def _is_plain_field(syntax: Syntax, item: Item, node: Node) -> bool:
-    values = [one.text or b"" for one in values_of(syntax, item) if one.type not in syntax.functions]
+    values = [value.text or b"" for value in values_of(syntax, item) if value.type not in syntax.functions]
     if item.name.startswith((b"self.", b"this.")):
         return all(_LITERAL.fullmatch(value) or re.fullmatch(rb"\w+", value) for value in values)
     if not all(map(_LITERAL.fullmatch, values)):
@@ -107,10 +109,11 @@ def _is_plain_owner(syntax: Syntax, owner: Node) -> bool:
         return False
     declared = owner.parent if owner.parent and owner.parent.type in syntax.wrappers else owner
     return all(
-        one.is_inert and not _ORDERING.search(one.arguments) for one in annotations_of(syntax, declared)
+        annotation.is_inert and not _ORDERING.search(annotation.arguments)
+        for annotation in annotations_of(syntax, declared)
     )
 
 
 def _bases(node: Node) -> bytes:
-    heritage = (one.text or b"" for one in node.children if one.type == "class_heritage")
+    heritage = (child.text or b"" for child in node.children if child.type == "class_heritage")
     return field(node, "superclasses", "superclass") or b"".join(heritage)

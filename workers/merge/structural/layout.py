@@ -24,8 +24,8 @@ class ListWriter:
     def __init__(self, versions: Sequence[ItemList], fallback: bytes, *, has_commas: bool = False) -> None:
         """`fallback` separates two items if no version shows how."""
         self._versions, self._fallback, self._has_commas = versions, fallback, has_commas
-        self._next = {one: other for version in versions for one, other in pairwise(version.items)}
-        self._previous = {other: one for one, other in self._next.items()}
+        self._next = {item: right for version in versions for item, right in pairwise(version.items)}
+        self._previous = {right: item for item, right in self._next.items()}
         base, ours, theirs = map(_style, versions)
         self._is_restyled = has_commas and ours != theirs
         self._model = (
@@ -39,7 +39,11 @@ class ListWriter:
         Raises:
             Unmergeable: both sides changed the text around the items, or a comment would swallow code.
         """
-        parts, is_in_comment, has_blank = [self._frame([one.head for one in self._versions])], False, False
+        parts, is_in_comment, has_blank = (
+            [self._frame([version.head for version in self._versions])],
+            False,
+            False,
+        )
         separators = self._commas(items) if self._has_commas else [item.separator for item in items]
         for before, slot, item, separator in zip([None, *slots], slots, items, separators, strict=False):
             gap = self._gap(before, slot, has_blank=has_blank)
@@ -49,7 +53,7 @@ class ListWriter:
                 not item.node and item.text.startswith((b"#", b"//")) and self._has_commas
             )
             has_blank = not slot.base and (has_blank or gap.count(b"\n") > 1)
-        foot = self._frame([one.foot for one in self._versions])
+        foot = self._frame([version.foot for version in self._versions])
         _check_break(foot, is_in_comment=is_in_comment and bool(foot.strip()))
         return b"".join((*parts, foot))
 
@@ -99,8 +103,12 @@ class ListWriter:
 
     def _commas(self, items: Sequence[Item]) -> list[bytes]:
         members = _members(items)
-        last = [b"".join(item.separator for item in _members(one.items)[-1:]) for one in self._versions]
-        if any(item.separator.strip() not in (b"", b",") for one in self._versions for item in one.items):
+        last = [
+            b"".join(item.separator for item in _members(version.items)[-1:]) for version in self._versions
+        ]
+        if any(
+            item.separator.strip() not in (b"", b",") for version in self._versions for item in version.items
+        ):
             raise Unmergeable("a list has more than a comma between two members")
         commas = {item: item.separator or b"," for item in members}
         for item in members[-1:]:

@@ -62,9 +62,9 @@ def match(base: Sequence[Item], side: Sequence[Item]) -> Matching:
     return Matching({i: side[j] for i, j in pairs}, list(_hunks(pairs, len(base), side)))
 
 
-def similarity(one: Counter[bytes], other: Counter[bytes]) -> float:
+def similarity(left: Counter[bytes], right: Counter[bytes]) -> float:
     """Return the share of words that two texts have in common."""
-    return 2 * (one & other).total() / (one.total() + other.total() or 1)
+    return 2 * (left & right).total() / (left.total() + right.total() or 1)
 
 
 def _similar_pairs(old: Sequence[Item], new: Sequence[Item]) -> list[tuple[int, int]]:

@@ -92,11 +92,13 @@ class TreeMerge:
         if slot.base is None or len({(item.content, item.separator) for item in items}) == 1:
             return slot.item
         tails = [item.tail for item in items]
-        if (tail := pick(*tails)) is None and (tail := pick(*(b" " + one.strip() for one in tails))) is None:
+        if (tail := pick(*tails)) is None and (
+            tail := pick(*(b" " + text.strip() for text in tails))
+        ) is None:
             raise Unmergeable(f"both sides change the comment behind {slot.base}")
         text, comments = (
             self._merge_text(items, depth),
-            self._merge_comments([one.comments for one in items], items),
+            self._merge_comments([item.comments for item in items], items),
         )
         if all(comments + text + tail != item.content for item in items):
             self._note_comments(items)
@@ -139,9 +141,9 @@ class TreeMerge:
         if base.kind is ItemKind.PROSE:
             self.rules |= prose_rules(texts)
             return merge_docstring(texts, self._line_break(items[OURS], OURS))
-        for one, other in ((BASE, OURS), (BASE, THEIRS), (OURS, THEIRS)):
-            if is_reformatted(self._syntax, items[one], items[other]):
-                return self._merge_layout(items, texts[THEIRS if other == OURS else OURS], depth)
+        for left, right in ((BASE, OURS), (BASE, THEIRS), (OURS, THEIRS)):
+            if is_reformatted(self._syntax, items[left], items[right]):
+                return self._merge_layout(items, texts[THEIRS if right == OURS else OURS], depth)
         return self._merge_children(items, depth)
 
     def _suits_git(self, base: Item) -> bool:

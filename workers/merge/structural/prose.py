@@ -64,17 +64,17 @@ def prose_rules(texts: Sequence[bytes]) -> set[MergeRule]:
 
 def merge_docstring(texts: Sequence[bytes], line_break: bytes) -> bytes:
     """Merge the text between triple quotes, like `merge_prose`."""
-    found = [quoted for text in texts if (quoted := _QUOTED.fullmatch(text))]
-    opening = pick(*(quoted[1] for quoted in found)) if len(found) == len(texts) else None
+    matches = [quoted for text in texts if (quoted := _QUOTED.fullmatch(text))]
+    opening = pick(*(quoted[1] for quoted in matches)) if len(matches) == len(texts) else None
     if opening is None:
         raise Unmergeable("both sides change one string")
-    return opening + merge_prose([quoted[3] for quoted in found], line_break) + opening[-3:]
+    return opening + merge_prose([quoted[3] for quoted in matches], line_break) + opening[-3:]
 
 
 def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
     """Merge like `merge_prose`, but only if each new entry stays in the release that its author chose."""
     versions = [_split(text, line_break) for text in texts]
-    base, ours, theirs = ({item.name for item in one.items if _is_release(item)} for one in versions)
+    base, ours, theirs = ({item.name for item in version.items if _is_release(item)} for version in versions)
     if ours - base - theirs and theirs - base - ours:
         raise Unmergeable("both sides add a release")
     slots = _combine(versions)
@@ -89,17 +89,17 @@ def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
 
 def _split(text: bytes, line_break: bytes) -> ItemList:
     items, at = list[Item](), 0
-    for found in _UNIT.finditer(text):
-        gap, unit = text[at : found.start()], found[0]
+    for piece in _UNIT.finditer(text):
+        gap, unit = text[at : piece.start()], piece[0]
         lines = (gap if items else line_break + gap).split(b"\n")
         rank = -len(lines[-1]) if len(lines) > 1 else _SAME_LINE
-        if found["underline"]:
-            rank = 6 - b"=-~^".index(found["underline"])
-        elif found["hashes"] and not rank:
-            rank = 7 - len(found["hashes"])
+        if piece["underline"]:
+            rank = 6 - b"=-~^".index(piece["underline"])
+        elif piece["hashes"] and not rank:
+            rank = 7 - len(piece["hashes"])
         name = unit if rank > 0 or unit.endswith(b":") else b""
-        items.append(Item(ItemKind.PROSE, gap, unit, found.start(), name=name, rank=rank))
-        at = found.end()
+        items.append(Item(ItemKind.PROSE, gap, unit, piece.start(), name=name, rank=rank))
+        at = piece.end()
         if len(items) > MAX_ITEMS:
             raise Unmergeable(f"a text has more than {MAX_ITEMS} lines and sentences")
     return ItemList(b"", items, text[at:])

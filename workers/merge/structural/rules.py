@@ -66,28 +66,28 @@ def rules_for(syntax: Syntax, base: ItemList, ours: Matching, theirs: Matching) 
     _check_positions(base.items, ours, theirs)
     if all(any(item.kind is ItemKind.PARAMETER for item in side.added) for side in (ours, theirs)):
         yield MergeRule.PARAMETERS
-    for one, other in product(_edits(syntax, base, ours), _edits(syntax, base, theirs)):
-        if one.hunk.start == other.hunk.start and one.hunk.end == other.hunk.end:
-            if one.is_in_place or other.is_in_place or are_equal(one.hunk.items, other.hunk.items):
+    for left, right in product(_edits(syntax, base, ours), _edits(syntax, base, theirs)):
+        if left.hunk.start == right.hunk.start and left.hunk.end == right.hunk.end:
+            if left.is_in_place or right.is_in_place or are_equal(left.hunk.items, right.hunk.items):
                 continue
-            rules = set(_insertion_rules(syntax, one.hunk.items, other.hunk.items))
-        elif one.first <= other.last and other.first <= one.last:
-            rules = _touching_rules(one, other)
+            rules = set(_insertion_rules(syntax, left.hunk.items, right.hunk.items))
+        elif left.first <= right.last and right.first <= left.last:
+            rules = _touching_rules(left, right)
         else:
             continue
-        is_safe = not rules & _DEPENDENT.keys() or not _may_interact(syntax, base, one, other)
+        is_safe = not rules & _DEPENDENT.keys() or not _may_interact(syntax, base, left, right)
         yield from rules if is_safe else (_DEPENDENT.get(rule, rule) for rule in rules)
 
 
-def _may_interact(syntax: Syntax, base: ItemList, one: _Edit, other: _Edit) -> bool:
+def _may_interact(syntax: Syntax, base: ItemList, left: _Edit, right: _Edit) -> bool:
     """Return whether both edits change code, and not all of it is known to be independent of its
     neighbours."""
-    if any(edit.kinds <= {ItemKind.PROSE} for edit in (one, other)):
+    if any(edit.kinds <= {ItemKind.PROSE} for edit in (left, right)):
         return False
-    added = [[] if edit.is_in_place else edit.hunk.items for edit in (one, other)]
+    added = [[] if edit.is_in_place else edit.hunk.items for edit in (left, right)]
     items = (
         item
-        for edit in (one, other)
+        for edit in (left, right)
         for item in (*base.items[edit.hunk.start : edit.hunk.end], *edit.hunk.items)
     )
     return are_related(*added) or not all(is_independent(syntax, item) for item in items)
@@ -107,12 +107,12 @@ def _insertion_rules(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Item
     yield from (_INSERTING[item.kind] for item in (*ours, *theirs))
 
 
-def _touching_rules(one: _Edit, other: _Edit) -> set[MergeRule]:
-    for edit in sorted((one, other), key=lambda edit: len(edit.kinds)):
+def _touching_rules(left: _Edit, right: _Edit) -> set[MergeRule]:
+    for edit in sorted((left, right), key=lambda edit: len(edit.kinds)):
         if edit.kinds <= _SELF_CONTAINED:
             return {_INSERTING[kind] for kind in edit.kinds} or {MergeRule.LAYOUT}
-    kinds = (one.kinds | other.kinds) - _SELF_CONTAINED
-    if kinds <= {ItemKind.FIELD, ItemKind.KEYWORD} and (one.is_insertion or other.is_insertion):
+    kinds = (left.kinds | right.kinds) - _SELF_CONTAINED
+    if kinds <= {ItemKind.FIELD, ItemKind.KEYWORD} and (left.is_insertion or right.is_insertion):
         return {_INSERTING[kind] for kind in kinds}
     return {
         MergeRule.NEIGHBOURS
@@ -133,7 +133,7 @@ def _check_positions(base: Sequence[Item], ours: Matching, theirs: Matching) -> 
     def count(items: Sequence[Item]) -> int:
         return sum(item.kind is ItemKind.POSITIONAL for item in items)
 
-    one, other = (
+    left, right = (
         [
             (start, [item.compact for item in items if item.kind is ItemKind.POSITIONAL])
             for start, end, items in side.hunks
@@ -141,7 +141,7 @@ def _check_positions(base: Sequence[Item], ours: Matching, theirs: Matching) -> 
         ]
         for side in (ours, theirs)
     )
-    if one and other and one != other:
+    if left and right and left != right:
         raise Unmergeable("both sides add or remove positional values, so their order would be a guess")
     # In `"-a", "1"` and `"-b", "1"`, the common element is no repetition.
     first, second = (
@@ -179,6 +179,6 @@ def _edits(syntax: Syntax, base: ItemList, side: Matching) -> Iterator[_Edit]:
             yield _Edit(min(first, last), max(first, last), kinds, ItemHunk(index, index + 1, [new]), True)
 
 
-def _common_lines(one: Sequence[bytes], other: Sequence[bytes]) -> int:
-    differing = (count for count, (a, b) in enumerate(zip(one, other, strict=False)) if a != b)
-    return next(differing, min(len(one), len(other)))
+def _common_lines(left: Sequence[bytes], right: Sequence[bytes]) -> int:
+    differing = (count for count, (a, b) in enumerate(zip(left, right, strict=False)) if a != b)
+    return next(differing, min(len(left), len(right)))

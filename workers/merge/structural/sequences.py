@@ -26,75 +26,77 @@ def combine(versions: Sequence[ItemList], ours: Matching, theirs: Matching) -> l
         Unmergeable: the edits overlap, or both sides add one name.
     """
     base = versions[0].items
-    for one, other in product(ours.hunks, theirs.hunks):
-        if one.start < other.end and other.start < one.end:
-            _check_overlap(base, one, other)
+    for left, right in product(ours.hunks, theirs.hunks):
+        if left.start < right.end and right.start < left.end:
+            _check_overlap(base, left, right)
     _check_moves(base, ours, theirs)
     starts = [{hunk.start: hunk for hunk in side.hunks} for side in (ours, theirs)]
     slots: list[Slot] = []
     for index in range(len(base) + 1):
-        one, other = (side.get(index, ItemHunk(index, index, [])) for side in starts)
-        slots += _join(versions, one, other)
+        left, right = (side.get(index, ItemHunk(index, index, [])) for side in starts)
+        slots += _join(versions, left, right)
         if index in ours.kept and index in theirs.kept:
             slots.append(Slot(base[index], ours.kept[index], theirs.kept[index]))
     return _pair_imports(list(_without_doubles(slots)))
 
 
-def are_equal(one: Sequence[Item], other: Sequence[Item]) -> bool:
+def are_equal(left: Sequence[Item], right: Sequence[Item]) -> bool:
     """Return whether two runs of items have the same contents."""
-    return [item.content for item in one] == [item.content for item in other]
+    return [item.content for item in left] == [item.content for item in right]
 
 
-def _check_overlap(base: Sequence[Item], one: ItemHunk, other: ItemHunk) -> None:
-    if are_equal(one.items, other.items) and (one.start == other.start or not one.items):
+def _check_overlap(base: Sequence[Item], left: ItemHunk, right: ItemHunk) -> None:
+    if are_equal(left.items, right.items) and (left.start == right.start or not left.items):
         return
-    shared = base[max(one.start, other.start) : min(one.end, other.end)]
+    shared = base[max(left.start, right.start) : min(left.end, right.end)]
     if not shared:
-        inserted = (one if one.start == one.end else other).items
+        inserted = (left if left.start == left.end else right).items
         if not all(
             item.kind in _UNORDERED and not item.name.startswith((b"self.", b"this.")) for item in inserted
         ):
             raise Unmergeable(f"one side adds {inserted[0]} to a passage that the other removed or moved")
         return
-    kinds = {item.kind for item in (*one.items, *other.items)}
+    kinds = {item.kind for item in (*left.items, *right.items)}
     if kinds <= _UNORDERED and all(item.text == b"pass" for item in shared):
         return
-    fewer, more = sorted(({item.content for item in hunk.items} for hunk in (one, other)), key=len)
+    fewer, more = sorted(({item.content for item in hunk.items} for hunk in (left, right)), key=len)
     if not (fewer <= more and kinds <= (_UNORDERED if fewer else {ItemKind.IMPORT})):
         raise Unmergeable(f"both sides replace {shared[0]}")
 
 
 def _check_moves(base: Sequence[Item], ours: Matching, theirs: Matching) -> None:
     """Refuse to bring back an item that one side has deleted, or to double one that both have moved."""
-    one, other = (
+    left, right = (
         {item.name or item.compact: hunk.start for hunk in side.hunks for item in hunk.items}
         for side in (ours, theirs)
     )
     for index, item in enumerate(base):
         key = item.name or item.compact
-        if index not in ours.kept and index not in theirs.kept and one.get(key) != other.get(key):
+        if index not in ours.kept and index not in theirs.kept and left.get(key) != right.get(key):
             raise Unmergeable(f"one side moves {item}, and the other moves or deletes it")
 
 
 def _join(versions: Sequence[ItemList], ours: ItemHunk, theirs: ItemHunk) -> list[Slot]:
     """Order what the sides put at one place."""
-    one, other = (
+    left, right = (
         [Slot(None, item, None) for item in ours.items],
         [Slot(None, None, item) for item in theirs.items],
     )
-    if not (one and other):
-        return one + other
+    if not (left and right):
+        return left + right
     if are_equal(ours.items, theirs.items):
         return [Slot(None, *pair) for pair in zip(ours.items, theirs.items, strict=True)]
-    kinds = {slot.item.kind for slot in one + other}
-    if kinds in ({ItemKind.IMPORT}, {ItemKind.ENTRY}) and not any(slot.item.rank > 0 for slot in one + other):
+    kinds = {slot.item.kind for slot in left + right}
+    if kinds in ({ItemKind.IMPORT}, {ItemKind.ENTRY}) and not any(
+        slot.item.rank > 0 for slot in left + right
+    ):
         groups = _paragraph(versions[1].items, ours.items), _paragraph(versions[2].items, theirs.items)
         for key in _SORT_KEYS if set(groups[0]) & set(groups[1]) else ():
             if all(group == sorted(group, key=key) for group in groups):
-                return sorted(one + other, key=lambda slot: (slot.item.rank, key(_sort_text(slot.item))))
+                return sorted(left + right, key=lambda slot: (slot.item.rank, key(_sort_text(slot.item))))
     if (ours.start == ours.end) != (theirs.start == theirs.end):  # an insertion precedes what is replaced
-        return one + other if ours.start == ours.end else other + one
-    return list(_by_rank(deque(one), deque(other)))
+        return left + right if ours.start == ours.end else right + left
+    return list(_by_rank(deque(left), deque(right)))
 
 
 def _sort_text(item: Item) -> bytes:
@@ -104,7 +106,9 @@ def _sort_text(item: Item) -> bytes:
 def _paragraph(items: Sequence[Item], run: Sequence[Item]) -> list[bytes]:
     """Return the texts between the blank lines around a run; none if it has a blank line itself."""
     first, last = items.index(run[0]), items.index(run[-1])
-    breaks = [i for i, one in enumerate(items) if one.gap.count(b"\n") > 1 or one.kind != items[i - 1].kind]
+    breaks = [
+        i for i, item in enumerate(items) if item.gap.count(b"\n") > 1 or item.kind != items[i - 1].kind
+    ]
     start = max((i for i in breaks if i <= first), default=0)
     end = min((i for i in breaks if i > first), default=len(items))
     return [_sort_text(item) for item in items[start:end]] if last < end else []
@@ -113,22 +117,22 @@ def _paragraph(items: Sequence[Item], run: Sequence[Item]) -> list[bytes]:
 def _by_rank(ours: deque[Slot], theirs: deque[Slot]) -> Iterator[Slot]:
     """Interleave two insertions only as far as the ranks demand. A common heading is written once."""
     while ours and theirs:
-        one, other = ours[0].item, theirs[0].item
+        left, right = ours[0].item, theirs[0].item
         is_sentence = (
-            one.kind is ItemKind.PROSE and one.words and not one.text.startswith((b"/// `", b"//! `"))
+            left.kind is ItemKind.PROSE and left.words and not left.text.startswith((b"/// `", b"//! `"))
         )
-        if one.content == other.content and (is_sentence or one.type == "keyword_separator"):
+        if left.content == right.content and (is_sentence or left.type == "keyword_separator"):
             yield Slot(None, ours.popleft().item, theirs.popleft().item)
             continue
         is_awaited = (
-            one.kind is ItemKind.PROSE and one.name and any(slot.item.name == one.name for slot in theirs)
+            left.kind is ItemKind.PROSE and left.name and any(slot.item.name == left.name for slot in theirs)
         )
         # Their line continues the paragraph that our next one would end.
-        ends_paragraph = one.kind is other.kind is ItemKind.PROSE and one.gap.count(
+        ends_paragraph = left.kind is right.kind is ItemKind.PROSE and left.gap.count(
             b"\n"
-        ) > 1 == other.gap.count(b"\n")
-        gives_way = other.rank == one.rank and (is_awaited or ends_paragraph)
-        side = theirs if other.rank < one.rank or gives_way else ours
+        ) > 1 == right.gap.count(b"\n")
+        gives_way = right.rank == left.rank and (is_awaited or ends_paragraph)
+        side = theirs if right.rank < left.rank or gives_way else ours
         rank = side[0].item.rank
         yield side.popleft()
         while side and side[0].item.rank < rank:

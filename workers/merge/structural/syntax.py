@@ -86,10 +86,10 @@ def split(syntax: Syntax, source: bytes, parent: Item) -> ItemList:
 def detach_moved_comments(versions: Sequence[ItemList]) -> list[ItemList]:
     """Make an item of each comment that is above different items in the versions: it heads a section."""
     owners: list[dict[bytes, set[bytes]]] = [{} for _ in versions]
-    for found, listing in zip(owners, versions, strict=True):
+    for by_comment, listing in zip(owners, versions, strict=True):
         for item in listing.items:
             if comment := item.comments.rstrip() if item.node else item.text:
-                found.setdefault(comment, set()).add(item.name or item.compact)
+                by_comment.setdefault(comment, set()).add(item.name or item.compact)
     moved = {
         comment
         for comment, names in owners[0].items()
@@ -158,11 +158,11 @@ def _items(syntax: Syntax, source: bytes, node: Node, at: int, end: int) -> Iter
     start = node.start_byte
     if node.type in syntax.blocks:
         start -= len(source[at:start].lstrip())
-    elif found := _PARAGRAPHS.match(source, at, start):
-        text = found[0]
+    elif match := _PARAGRAPHS.match(source, at, start):
+        text = match[0]
         if text.rfind(b"/*") <= text.rfind(b"*/") and not ATTRIBUTE.search(text):
             yield _comment(text, at)
-            at = found.end()
+            at = match.end()
     comments = source[at:start].lstrip()
     yield Item(
         ItemKind.PART, source[at : start - len(comments)], source[start:end], start, comments, node=node

@@ -88,12 +88,12 @@ async def _letters(
             if not low <= position <= high:  # records were deleted, or lost by the broker
                 position = low
             while position < high:
-                found = await reader.read(at, position, SCAN_BATCH, 2.0)
+                records = await reader.read(at, position, SCAN_BATCH, 2.0)
                 passed = await reader.position(at)
-                if passed <= position and not found:
+                if passed <= position and not records:
                     break
-                position = max(passed, found[-1].offset + 1 if found else 0)
-                yield found
+                position = max(passed, records[-1].offset + 1 if records else 0)
+                yield records
                 positions[at] = position
     finally:
         await reader.close()

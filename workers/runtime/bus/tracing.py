@@ -67,9 +67,13 @@ def trace_of(context: Headers) -> bytes:
 
 def _read(headers: Headers) -> Context:
     """Return the context in the headers, or the empty one if they hold none."""
-    found = {name: headers[name] for name in (TRACEPARENT, TRACESTATE) if name in headers}
+    trace_headers = {name: headers[name] for name in (TRACEPARENT, TRACESTATE) if name in headers}
     return _W3C.extract(
-        {name: value.decode("latin-1") for name, value in found.items() if len(value) <= MAX_HEADER_BYTES},
+        {
+            name: value.decode("latin-1")
+            for name, value in trace_headers.items()
+            if len(value) <= MAX_HEADER_BYTES
+        },
         Context(),
     )
 

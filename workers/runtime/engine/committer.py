@@ -66,7 +66,7 @@ class Committer:
             owned = [self._assigned[number] for number in moved]
             try:
                 if owned:
-                    await self._commit({one.at: one.offsets.point() for one in owned})
+                    await self._commit({assignment.at: assignment.offsets.point() for assignment in owned})
                     self._is_refused = False
             except (Fenced, Unavailable) as refused:
                 if not self._is_refused:  # it is tried each beat
@@ -80,5 +80,5 @@ class Committer:
         """Forget the starts of these. If that can't be done, they run apart once for nothing."""
         try:
             await self._attempts.strike_out(ended)
-        except Unavailable as away:
-            logger.warning("failed to clear the start marks of %s tasks: %s", len(ended), away)
+        except Unavailable as unavailable:
+            logger.warning("failed to clear the start marks of %s tasks: %s", len(ended), unavailable)

@@ -100,13 +100,13 @@ class RedisAttempts(Attempts):
             (self._key(partition), [KEEP_SECONDS, _encode(UNSUSPECTED), *offsets])
             for partition, offsets in by_partition.items()
         ]
-        found = {}
+        attempts = {}
         for partition, answer in zip(
             by_partition, await run_script(self._redis, self._begin, calls), strict=True
         ):
             for offset, note in zip(answer[::2], answer[1::2], strict=True):
-                found[partition, int(offset)] = _decode(note)
-        return found
+                attempts[partition, int(offset)] = _decode(note)
+        return attempts
 
     @override
     async def note(self, at: At, attempt: Attempt) -> None:
@@ -128,10 +128,10 @@ class RedisAttempts(Attempts):
 
 
 def _by_partition(places: Sequence[At]) -> dict[int, list[str | bytes | int]]:
-    found: dict[int, list[str | bytes | int]] = {}
+    offsets: dict[int, list[str | bytes | int]] = {}
     for partition, offset in places:
-        found.setdefault(partition, []).append(offset)
-    return found
+        offsets.setdefault(partition, []).append(offset)
+    return offsets
 
 
 def _encode(attempt: Attempt) -> str:

@@ -72,7 +72,7 @@ class Offsets:
         lowest = next(iter(self.open), self.read_to)
         if lowest > self.base:
             self.base = lowest
-            self.done = {one for one in self.done if one >= lowest}
+            self.done = {offset for offset in self.done if offset >= lowest}
 
     @property
     def in_hand(self) -> int:
@@ -112,5 +112,5 @@ def decode(offset: int, metadata: str) -> set[int]:
     except binascii.Error:
         return set()
     first = int(base)
-    found = {first + 8 * i + bit for i, byte in enumerate(raw) for bit in range(8) if byte >> bit & 1}
-    return {one for one in found if one >= offset}
+    offsets = {first + 8 * i + bit for i, byte in enumerate(raw) for bit in range(8) if byte >> bit & 1}
+    return {done for done in offsets if done >= offset}

@@ -81,7 +81,7 @@ class FoldConsumer(Protocol[S]):
 
 def not_loaded(wanted: Mapping[str, Wanted[S]]) -> Sequence[str]:
     """Return the keys without a state in memory: what a consumer reads that loads its states whole."""
-    return [key for key, one in wanted.items() if one.state is None]
+    return [key for key, request in wanted.items() if request.state is None]
 
 
 @dataclass(frozen=True, slots=True)

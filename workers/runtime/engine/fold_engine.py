@@ -242,9 +242,9 @@ class FoldEngine(Generic[S]):
     async def _commit(self, consumer: Consumer) -> None:
         """Commit N. If that fails, the next one does it."""
         live = {
-            one.at: Committed(one.position)
-            for one in self._partitions.values()
-            if one.is_marked or one.position > one.live_from
+            partition.at: Committed(partition.position)
+            for partition in self._partitions.values()
+            if partition.is_marked or partition.position > partition.live_from
         }
         if live != self._committed:
             with suppress(Fenced, Unavailable):

@@ -72,12 +72,14 @@ class FoldStates(Generic[S]):
         """Ask again for the ends that partitions have yet to reach. A broker that has lost its last records
         would keep readers waiting for them."""
         if behind := [
-            one for one in self.partitions.values() if not one.is_marked and one.position < one.end
+            partition
+            for partition in self.partitions.values()
+            if not partition.is_marked and partition.position < partition.end
         ]:
-            limits = await watermarks(self._context.bus, [one.at for one in behind])
-            for one in behind:
-                one.end = min(one.end, limits[one.at][1])
-                one.live_from = min(one.live_from, one.end)
+            limits = await watermarks(self._context.bus, [partition.at for partition in behind])
+            for lagging in behind:
+                lagging.end = min(lagging.end, limits[lagging.at][1])
+                lagging.live_from = min(lagging.live_from, lagging.end)
 
     def forget(self, number: int) -> None:
         """Drop the cached states of a partition, also the observer's."""
@@ -123,7 +125,7 @@ class FoldStates(Generic[S]):
         """Check that the other partitions still have their states. Nobody else would notice a loss, and
         readers would wait for ever."""
         await asyncio.gather(
-            *(self._check(one) for number, one in self.partitions.items() if number not in busy)
+            *(self._check(partition) for number, partition in self.partitions.items() if number not in busy)
         )
 
     async def _check(self, partition: Partition) -> None:

@@ -106,8 +106,8 @@ class HeldLeases:
                 await self._release_ended(claim)
                 if claim.is_granted and claim.tasks:
                     await self._renew(claim)
-        except Unavailable as away:
-            logger.debug("failed to renew leases, will retry: %s", away)
+        except Unavailable as unavailable:
+            logger.debug("failed to renew leases, will retry: %s", unavailable)
         self._claims = [claim for claim in self._claims if claim.tasks]
 
     async def _release_ended(self, claim: _Claim) -> None:
@@ -157,7 +157,7 @@ class AwaitedLeases:
         while True:
             self._has_news.clear()
             await self._update()
-            if any(one.leased is None or one.leased for one in self._assigned.values()):
+            if any(assignment.leased is None or assignment.leased for assignment in self._assigned.values()):
                 await sleep_unless(self._has_news, self._limits.renew_seconds)
             else:
                 self._seen.clear()
@@ -172,9 +172,11 @@ class AwaitedLeases:
                     assignment.leased = await self._still_leased(assignment)
                     is_freed |= assignment.leased != before
             self._is_unavailable = False
-        except Unavailable as away:
+        except Unavailable as unavailable:
             if not self._is_unavailable:
-                logger.warning("failed to read leases, holding back the tasks of new partitions: %s", away)
+                logger.warning(
+                    "failed to read leases, holding back the tasks of new partitions: %s", unavailable
+                )
             self._is_unavailable = True
         if is_freed:
             self._freed()
@@ -182,23 +184,23 @@ class AwaitedLeases:
     async def _still_leased(self, assignment: Assignment) -> frozenset[str]:
         partition, keys = assignment.at.partition, assignment.leased
         if keys is None:
-            found = await self._leases.take(partition, self._owner)
-            keys = frozenset(found)
+            leases = await self._leases.take(partition, self._owner)
+            keys = frozenset(leases)
         elif keys:
-            found = await self._leases.read(partition, sorted(keys))
+            leases = await self._leases.read(partition, sorted(keys))
         else:
             return keys
         return frozenset(
-            [key for key in sorted(keys) if await self._is_held(assignment, key, found.get(key))]
+            [key for key in sorted(keys) if await self._is_held(assignment, key, leases.get(key))]
         )
 
-    async def _is_held(self, assignment: Assignment, key: str, found: Lease | None) -> bool:
+    async def _is_held(self, assignment: Assignment, key: str, stored: Lease | None) -> bool:
         """Return whether a key's holder still works on it. Release the key if the holder seems dead."""
-        if found == RELEASED:
+        if stored == RELEASED:
             return False
         now = asyncio.get_running_loop().time()
         last, was_stored, since = self._seen.get((assignment, key), (RELEASED, False, now))
-        lease, is_stored = found or last, found is not None
+        lease, is_stored = stored or last, stored is not None
         # After an outage, the holder gets the whole time again: it could not renew either.
         if self._is_unavailable or (lease, is_stored) != (last, was_stored):
             since = now

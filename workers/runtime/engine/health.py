@@ -79,10 +79,10 @@ class Health:
         on."""
         if self.failure:
             return (self.failure,)
-        now, found = self.clock(), []
+        now, reasons = self.clock(), []
         if self.is_hanging:
-            found.append(f"the loop has been blocked for {now - self.turned_at:.0f} s")
+            reasons.append(f"the loop has been blocked for {now - self.turned_at:.0f} s")
         if self.behind and now - self.progressed_at > self.progress_limit:
             why = f": {self.interruption}" if self.interruption else " although work is pending"
-            found.append(f"no progress for {now - self.progressed_at:.0f} s{why}")
-        return tuple(found)
+            reasons.append(f"no progress for {now - self.progressed_at:.0f} s{why}")
+        return tuple(reasons)

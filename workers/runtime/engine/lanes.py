@@ -252,9 +252,9 @@ class Lanes:
         cleared: list[Delivery] = []
         for lane in [lane for lane in self._lanes.values() if lane.key[0] in partitions]:
             stay = deque(delivery for delivery in lane.waiting if stays(delivery))
-            gone = [delivery for delivery in lane.waiting if not stays(delivery)]
-            cleared += gone
-            self.bytes -= sum(len(delivery.record.value) for delivery in gone)
+            removed = [delivery for delivery in lane.waiting if not stays(delivery)]
+            cleared += removed
+            self.bytes -= sum(len(delivery.record.value) for delivery in removed)
             self.waiting -= len(lane.waiting) - len(stay)
             lane.waiting = stay
             if not stay:

@@ -104,8 +104,8 @@ class RedisLeases(Leases):
     @override
     async def read(self, partition: int, keys: Collection[str]) -> Mapping[str, Lease]:
         with reached():
-            found = await self._redis.hmget(self._hash(partition), _fields(keys))
-        return {key: _decode(raw) for key, raw in zip(keys, found, strict=True) if isinstance(raw, bytes)}
+            values = await self._redis.hmget(self._hash(partition), _fields(keys))
+        return {key: _decode(raw) for key, raw in zip(keys, values, strict=True) if isinstance(raw, bytes)}
 
     @override
     async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:

@@ -167,7 +167,7 @@ class PoolEngine:
             "leaving the consumer group until a slot is free, so that a free worker gets waiting tasks"
         )
         await self._leave()
-        if left := [one.at for one in self._assigned.values()]:  # the broker has not answered
+        if left := [assignment.at for assignment in self._assigned.values()]:  # the broker has not answered
             await self._rebalances.lost(left)
         self._metrics.lag.set(0)
         watching = asyncio.create_task(self._watch_broker())
@@ -312,7 +312,7 @@ class PoolEngine:
         lanes = self._lanes
         self._metrics.show_agents(lanes.running, lanes.waiting - lanes.blocked, lanes.blocked)
         # A model may take minutes: a task in flight has a deadline of its own.
-        is_at_work = lanes.running > 0 or any(one.leased for one in self._assigned.values())
+        is_at_work = lanes.running > 0 or any(assignment.leased for assignment in self._assigned.values())
         self._context.health.turned(progressed=progressed or is_at_work, behind=len(lanes) > 0)
 
     async def _try_skips(self, consumer: Consumer) -> None:

@@ -50,11 +50,11 @@ class PoolRebalances(RebalanceListener):
         self, committed: Mapping[TopicPartition, Committed | None]
     ) -> Mapping[TopicPartition, int]:
         """Start at the committed offsets, and skip the records above them that are done."""
-        wanted = {at: found.offset if found else 0 for at, found in committed.items()}
+        wanted = {at: point.offset if point else 0 for at, point in committed.items()}
         starts = readable(wanted, await watermarks(self._context.bus, wanted))
-        for at, found in committed.items():
+        for at, commit in committed.items():
             start = starts[at]
-            done = done_offsets.decode(start, found.metadata) if found else set()
+            done = done_offsets.decode(start, commit.metadata) if commit else set()
             self._assigned[at.partition] = Assignment(at, Offsets(start, start, done))
             self._awaited.add(self._assigned[at.partition])
         self._context.metrics.rebalances.inc()

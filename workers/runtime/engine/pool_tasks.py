@@ -76,9 +76,9 @@ class PoolTasks:
                 delivery.outputs = await self._run_traced(delivery)
                 await self._note_end(delivery)
             await self._write(delivery, delivery.outputs)
-        except AWAY as away:
+        except AWAY as unavailable:
             await self._note_end(delivery)
-            self._try_later(lane, away)
+            self._try_later(lane, unavailable)
         except Undecodable as undecodable:
             dropped = self._stop_partition(delivery, undecodable)
             await self._committer.strike_out([delivery.at])
@@ -127,8 +127,10 @@ class PoolTasks:
         if delivery.attempt.is_suspect:
             try:
                 await self._attempts.note(delivery.at, delivery.attempt)
-            except Unavailable as away:
-                logger.warning("failed to record that task %s no longer runs alone: %s", delivery.at, away)
+            except Unavailable as unavailable:
+                logger.warning(
+                    "failed to record that task %s no longer runs alone: %s", delivery.at, unavailable
+                )
 
     async def _write(self, delivery: Delivery, outputs: Sequence[Outgoing]) -> None:
         """Write the outputs of a task, unless its partition was taken away and it has no lease."""

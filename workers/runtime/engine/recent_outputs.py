@@ -61,9 +61,9 @@ class RecentOutputs:
         changes: dict[str, bytes | None] = {}
         # An operator would be shown a dead letter twice.
         whole = tuple(
-            (one.topic, key_bytes(one.key), one.value, dict(one.headers), one.partition)
-            for one in outputs
-            if HEADER not in one.headers
+            (output.topic, key_bytes(output.key), output.value, dict(output.headers), output.partition)
+            for output in outputs
+            if HEADER not in output.headers
         )
         if whole and self._milliseconds:
             number = self._kept[-1][0] + 1 if self._kept else 0

@@ -88,8 +88,8 @@ class RedisLoads(Loads):
     @override
     async def exchange(self, worker: str, load: Load) -> Collection[Load]:
         with reached():
-            found = await self._script(keys=[self._key], args=[VALID_SECONDS, worker, load.value])
-        return {one for one in Load if one.encode() in found}
+            reported = await self._script(keys=[self._key], args=[VALID_SECONDS, worker, load.value])
+        return {candidate for candidate in Load if candidate.encode() in reported}
 
 
 class Sharing:
@@ -122,8 +122,8 @@ class Sharing:
             load = self._load(is_settled=clock() - changed_at >= limits.slow_seconds)
             try:
                 others = await self._loads.exchange(self._worker, load)
-            except Unavailable as away:  # without Redis there would be no leases either
-                logger.debug("failed to report the load, will retry: %s", away)
+            except Unavailable as unavailable:  # without Redis there would be no leases either
+                logger.debug("failed to report the load, will retry: %s", unavailable)
             else:
                 if should_leave(load, others) and self._lanes.is_full:
                     return

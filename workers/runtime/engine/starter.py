@@ -81,21 +81,21 @@ class Starter:
             await self._attempts.strike_out(
                 [delivery.at for delivery in noted if not delivery.attempt.is_suspect]
             )
-        except Unavailable as away:
-            logger.warning("failed to clear the start marks of %s tasks: %s", len(noted), away)
+        except Unavailable as unavailable:
+            logger.warning("failed to clear the start marks of %s tasks: %s", len(noted), unavailable)
 
     async def _note_all(self) -> None:
         while self._chosen:
             chosen, self._chosen = self._chosen, []
             deliveries = [lane.running for lane in chosen if lane.running is not None]
             try:
-                found = await self._note(deliveries)
-            except Unavailable as away:
+                attempts = await self._note(deliveries)
+            except Unavailable as unavailable:
                 for lane in chosen:
-                    self._later(lane, away)
+                    self._later(lane, unavailable)
                 continue
             for lane, delivery in zip(chosen, deliveries, strict=True):
-                self._go(lane, delivery, found.get(delivery.at))
+                self._go(lane, delivery, attempts.get(delivery.at))
             await self.take_back([delivery for delivery in deliveries if delivery.assignment.is_ending])
 
     async def _note(self, deliveries: Sequence[Delivery]) -> Mapping[At, Attempt]:

@@ -52,11 +52,11 @@ class Stops:
             return {}
         try:
             points = await self._marks.read()
-        except Unavailable as away:  # the other partitions go on, and their tasks
-            logger.warning("failed to look for skipped records, will retry: %s", away)
+        except Unavailable as unavailable:  # the other partitions go on, and their tasks
+            logger.warning("failed to look for skipped records, will retry: %s", unavailable)
             return {}
-        found = {at: n for at, n in self._offsets.items() if (at.topic, at.partition, n) in points}
-        for at in found:
+        skipped = {at: n for at, n in self._offsets.items() if (at.topic, at.partition, n) in points}
+        for at in skipped:
             self.forget(at)
         self.unskipped = set(self._offsets)
-        return found
+        return skipped

@@ -54,8 +54,8 @@ class RedisBlobs(BlobCache):
             async with self._redis.pipeline(transaction=False) as pipeline:
                 for blob in blobs:
                     pipeline.getex(self._key(workspace, blob), ex=KEEP_SECONDS)
-                found = await pipeline.execute()
-        return {blob: content for blob, content in zip(blobs, found, strict=True) if content is not None}
+                contents = await pipeline.execute()
+        return {blob: content for blob, content in zip(blobs, contents, strict=True) if content is not None}
 
     @override
     async def put(self, workspace: str, contents: Blobs, seconds: int = KEEP_SECONDS) -> None:
@@ -85,17 +85,19 @@ class Contents:
             Unavailable: Redis or the broker can't be reached.
         """
         wanted = {file.entry.blob: file.offset for file in files if file.entry and file.offset != IN_GIT}
-        found = dict(await self.cache.get(workspace, list(wanted))) if wanted else {}
+        contents = dict(await self.cache.get(workspace, list(wanted))) if wanted else {}
         # In the order of the log, which is read ahead.
-        for offset in sorted({offset for blob, offset in wanted.items() if blob not in found}):
-            found |= await self._read(workspace, offset)
-        return [replace(file, content=found.get(file.entry.blob) if file.entry else None) for file in files]
+        for offset in sorted({offset for blob, offset in wanted.items() if blob not in contents}):
+            contents |= await self._read(workspace, offset)
+        return [
+            replace(file, content=contents.get(file.entry.blob) if file.entry else None) for file in files
+        ]
 
     async def cache_contents(self, record: ProposalRecord) -> None:
         """Cache the contents of a record, so that its first readers need not read the log."""
-        if found := dict(contents_of(record)):
+        if contents := dict(contents_of(record)):
             with suppress(Unavailable):  # readers find them on the log
-                await self.cache.put(record.workspace, found, UNREAD_SECONDS)
+                await self.cache.put(record.workspace, contents, UNREAD_SECONDS)
 
     async def _read(self, workspace: str, offset: int) -> Blobs:
         """Return all contents of a record. They are cached together: its files are often read together."""
@@ -113,9 +115,9 @@ class Contents:
 
     async def _read_record(self, workspace: str, offset: int) -> Blobs:
         record = await self.log.proposal(workspace, offset)
-        found = dict(contents_of(record)) if record is not None else {}
-        await self.cache.put(workspace, found)
-        return found
+        contents = dict(contents_of(record)) if record is not None else {}
+        await self.cache.put(workspace, contents)
+        return contents
 
 
 def contents_of(record: ProposalRecord) -> Iterable[tuple[str, bytes]]:

@@ -41,7 +41,7 @@ _Header = msgspec.defstruct(
     "_Header",
     [
         # With defaults, since a header that an earlier version has stored lacks the newer fields.
-        *((one.name, one.type, one.default) for one in _OWN),
+        *((field.name, field.type, field.default) for field in _OWN),
         ("task_count", int),
         ("unit_count", int),
     ],

@@ -32,8 +32,8 @@ class StoredJobs(Jobs):
     @override
     async def jobs(self) -> Sequence[JobState]:
         names = await self.fields.scan(self.partitions, job_states.job_field(""))
-        found = [await self.job(job_states.key_of(name)) for name in names]
-        there = [job for job in found if job is not None]
+        states = [await self.job(job_states.key_of(name)) for name in names]
+        there = [job for job in states if job is not None]
         return sorted(there, key=lambda job: (job.submitted_at, job.job_id), reverse=True)
 
     @override

@@ -86,11 +86,15 @@ class WorkspaceProjector(Silent[ProjectedWorkspace]):
     async def load(
         self, wanted: Mapping[str, Wanted[ProjectedWorkspace]], read: ReadFields
     ) -> Mapping[str, ProjectedWorkspace]:
-        known = {key: one.state.workspace if one.state else None for key, one in wanted.items()}
-        asked = {key: Wanted(known[key], one.records) for key, one in wanted.items()}
+        known = {key: request.state.workspace if request.state else None for key, request in wanted.items()}
+        asked = {key: Wanted(known[key], request.records) for key, request in wanted.items()}
         loaded = {**known, **await workspace_fields.load_for(self._proposals, asked, read)}
         # What has landed is written by now.
-        return {key: ProjectedWorkspace(workspace=one) for key, one in loaded.items() if one is not None}
+        return {
+            key: ProjectedWorkspace(workspace=workspace)
+            for key, workspace in loaded.items()
+            if workspace is not None
+        }
 
     @override
     def dump(
@@ -120,7 +124,7 @@ class WorkspaceProjector(Silent[ProjectedWorkspace]):
         if landed is None:
             return msgspec.structs.replace(state, workspace=after), ()
         replaced = [
-            (one.path, before.files[one.path]) for one in landed.files if after.files[one.path].versions
+            (file.path, before.files[file.path]) for file in landed.files if after.files[file.path].versions
         ]
         return ProjectedWorkspace(
             workspace=after, landed=(*state.landed, landed), replaced=(*state.replaced, *replaced)
@@ -224,12 +228,12 @@ def changed_fields(states: Mapping[str, tuple[ProjectedWorkspace | None, Project
     Args:
         states: workspaces by name, before and after, as the fold engine has stored them.
     """
-    found: list[str] = []
+    fields: list[str] = []
     for name, (before, after) in states.items():
-        found += (file_field(name, file.path) for change in after.landed for file in change.files)
+        fields += (file_field(name, file.path) for change in after.landed for file in change.files)
         rounds = after.workspace.rounds.changed_since(before.workspace.rounds if before else None)
-        found += (round_field(name, task_id) for task_id in rounds)
-    return found
+        fields += (round_field(name, task_id) for task_id in rounds)
+    return fields
 
 
 class ChangePublisher(Observer[ProjectedWorkspace]):

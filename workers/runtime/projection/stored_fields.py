@@ -74,13 +74,13 @@ class StoredFields:
         unused = {partition for partition, mark in marks.items() if mark == _ABSENT}
         if unused and self.used_partitions is not None:
             unused -= await self.used_partitions()
-        found: dict[str, bytes] = {}
+        fields: dict[str, bytes] = {}
         for partition in sorted(marks.keys() - unused):
             await self.read(partition, ())
-            found |= {name: value async for name, value in self.store.scan(partition, prefix)}
+            fields |= {name: value async for name, value in self.store.scan(partition, prefix)}
             if (await self.store.load(partition, (LIVE,))).fields[0] is None:
                 raise Unavailable("projection", "Redis has lost it, and it is being rebuilt", "Try again")
-        return found
+        return fields
 
 
 class LogEnds:

@@ -28,8 +28,8 @@ class TaskRecords(Records):
     @override
     async def results(self, workspace: str, task_id: str, round_: int) -> Sequence[ProposalRecord]:
         stored = await self._stored(task_id)
-        found = await self._read(task_id, stored.offsets) if stored.round == round_ else []
-        return [result.proposal for result in found]
+        results = await self._read(task_id, stored.offsets) if stored.round == round_ else []
+        return [result.proposal for result in results]
 
     @override
     async def draft(self, task_id: str) -> StoredResult | None:
@@ -45,8 +45,8 @@ class TaskRecords(Records):
         return results_in(raw)
 
     async def _read(self, task_id: str, offsets: Sequence[int]) -> list[StoredResult]:
-        found = [await self.log.result(task_id, offset) for offset in offsets]
-        return [result for result in found if result is not None]
+        results = [await self.log.result(task_id, offset) for offset in offsets]
+        return [result for result in results if result is not None]
 
     @override
     async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:

@@ -143,7 +143,8 @@ async def load_for(
 ) -> Mapping[str, Workspace]:
     """Read what workspaces of one partition lack for the records that are folded next: see `FoldConsumer`."""
     asked = {
-        name: (one.state, [*map(required_keys, proposals.peek(one.records))]) for name, one in wanted.items()
+        name: (request.state, [*map(required_keys, proposals.peek(request.records))])
+        for name, request in wanted.items()
     }
     return await load(asked, read)
 
@@ -183,10 +184,10 @@ async def load(
         )
         parts: dict[str, Any] = {}
         for part, decoder, keys in zip(_PARTS, _DECODERS, missing, strict=True):
-            found = {
+            additions = {
                 key: part.absent if (raw := next(values)) is None else decoder.decode(raw) for key in keys
             }
-            parts[part.name] = getattr(known, part.name).updated(found)
+            parts[part.name] = getattr(known, part.name).updated(additions)
         loaded[name] = msgspec.structs.replace(known, **parts)
     return loaded
 
@@ -194,7 +195,7 @@ async def load(
 def _missing(part: _Part, known: Workspace | None, needs: Sequence[RequiredKeys]) -> list[str]:
     """Return the keys of one of its maps that the workspace lacks."""
     there = getattr(known, part.name) if known is not None else {}
-    return sorted({key for one in needs for key in getattr(one, part.name) if key not in there})
+    return sorted({key for need in needs for key in getattr(need, part.name) if key not in there})
 
 
 _pack = msgspec.msgpack.encode

@@ -41,8 +41,8 @@ class StoredWorkspaces(Workspaces):
     @override
     async def names(self) -> Sequence[str]:
         prefix = ws.head_field("")
-        found = [name.removeprefix(prefix) for name in await self.fields.scan(self.partitions, prefix)]
-        return sorted(found)
+        names = [name.removeprefix(prefix) for name in await self.fields.scan(self.partitions, prefix)]
+        return sorted(names)
 
     @override
     async def view(self, workspace: str) -> WorkspaceView | None:
@@ -67,8 +67,8 @@ class StoredWorkspaces(Workspaces):
     @override
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
         listed = await self._entries(workspace, paths, after)
-        found = await self.log_contents.fill(workspace, list(listed.files.values()))
-        return Snapshot(listed.number, {file.path: file for file in found})
+        files = await self.log_contents.fill(workspace, list(listed.files.values()))
+        return Snapshot(listed.number, {file.path: file for file in files})
 
     @override
     async def entries(self, workspace: str, paths: Sequence[str]) -> Snapshot:
@@ -92,7 +92,7 @@ class StoredWorkspaces(Workspaces):
         last = ws.head_in(raw).changes
         numbers = range(since + 1, min(last, last if until is None else until) + 1)
         fields = [change_field(workspace, number) for number in numbers]
-        return [change_in(one) for one in await self._read_all(workspace, fields)]
+        return [change_in(raw) for raw in await self._read_all(workspace, fields)]
 
     @override
     async def versions(self, workspace: str, path: str) -> Sequence[SeenFile]:
@@ -101,7 +101,7 @@ class StoredWorkspaces(Workspaces):
             return ()
         now = ws.file_in(raw)
         fields = [version_field(workspace, path, number) for number in range(now.versions)]
-        before = [version_in(one) for one in await self._read_all(workspace, fields)]
+        before = [version_in(raw) for raw in await self._read_all(workspace, fields)]
         return [_seen(path, file) for file in (*before, now)]
 
     @override
@@ -135,8 +135,8 @@ class StoredWorkspaces(Workspaces):
 
     async def _read_all(self, workspace: str, names: Sequence[str]) -> list[bytes]:
         """Fields that are there, unless the projection was lost since their names were read."""
-        found = [raw for some in batches(names, AT_ONCE) for raw in await self._read(workspace, some)]
-        there = [raw for raw in found if raw is not None]
+        values = [raw for some in batches(names, AT_ONCE) for raw in await self._read(workspace, some)]
+        there = [raw for raw in values if raw is not None]
         if len(there) < len(names):
             raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
         return there

@@ -193,8 +193,8 @@ class RedisStore(StateStore):
     @override
     async def fields(self, partition: int) -> Mapping[str, bytes]:
         with reached():
-            found = await self._redis.hgetall(self.key(partition))
-        fields = cast("dict[bytes, bytes]", found)
+            stored = await self._redis.hgetall(self.key(partition))
+        fields = cast("dict[bytes, bytes]", stored)
         return {field_name(name): value for name, value in fields.items() if name != OWNER.encode()}
 
     async def drop(self, partition: int) -> None:
@@ -263,11 +263,11 @@ class MemoryStore(StateStore):
 
     @override
     async def load(self, partition: int, fields: Sequence[str]) -> Loaded:
-        found = self._hashes.get(partition, {})
+        stored = self._hashes.get(partition, {})
         return Loaded(
-            int(found.get(OFFSET, b"0")),
-            found.get(OWNER, b"").decode(),
-            tuple(found.get(name) for name in fields),
+            int(stored.get(OFFSET, b"0")),
+            stored.get(OWNER, b"").decode(),
+            tuple(stored.get(name) for name in fields),
         )
 
     @override
@@ -277,16 +277,16 @@ class MemoryStore(StateStore):
     @override
     async def commit(self, owner: str, writes: Sequence[Write]) -> None:
         for write in writes:
-            found = self._hashes.setdefault(write.partition, {})
-            stored, owned_by = found.get(OFFSET, b"0"), found.get(OWNER, b"")
+            state = self._hashes.setdefault(write.partition, {})
+            stored, owned_by = state.get(OFFSET, b"0"), state.get(OWNER, b"")
             refused = (int(stored), owned_by.decode()) != (write.expected, owner)
             _check_written(owner, write, [stored, owned_by] if refused else [])
             for name, value in write.changes.items():
                 if value is None:
-                    found.pop(name, None)
+                    state.pop(name, None)
                 else:
-                    found[name] = value
-            found[OFFSET] = str(write.offset).encode()
+                    state[name] = value
+            state[OFFSET] = str(write.offset).encode()
 
     @override
     async def discard(self, partition: int, owner: str) -> None:

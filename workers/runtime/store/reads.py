@@ -116,23 +116,27 @@ class BatchedReads:
                 values = await self._request(groups)
             except BaseException as error:
                 # Whoever waits for an answer is told why there is none.
-                for one in asked:
-                    if not one.answer.future.done():
-                        one.answer.future.set_exception(error)
+                for request in asked:
+                    if not request.answer.future.done():
+                        request.answer.future.set_exception(error)
                 if not isinstance(error, Exception):
                     raise
                 continue
-            for group, found in zip(groups, values, strict=True):
+            for group, group_values in zip(groups, values, strict=True):
                 position = 0
-                for one in group:
-                    one.answer.put(one.number, found[position : position + len(one.fields)])
-                    position += len(one.fields)
+                for request in group:
+                    request.answer.put(
+                        request.number, group_values[position : position + len(request.fields)]
+                    )
+                    position += len(request.fields)
 
     async def _request(self, groups: Sequence[Sequence[_Asked]]) -> list[list[bytes | None]]:
         with reached():
             async with self._redis.pipeline(transaction=False) as pipeline:
                 for group in groups:
-                    pipeline.hmget(group[0].key, [field_bytes(name) for one in group for name in one.fields])
+                    pipeline.hmget(
+                        group[0].key, [field_bytes(name) for request in group for name in request.fields]
+                    )
                 return cast("list[list[bytes | None]]", await pipeline.execute())
 
 
@@ -140,11 +144,11 @@ def _groups(asked: Sequence[_Asked]) -> list[list[_Asked]]:
     """Group the requests, one group for each HMGET."""
     groups: list[list[_Asked]] = []
     latest: dict[str, tuple[list[_Asked], int]] = {}
-    for one in asked:
-        group, size = latest.get(one.key, ([], MAX_FIELDS))
-        if size + len(one.fields) > MAX_FIELDS:
+    for request in asked:
+        group, size = latest.get(request.key, ([], MAX_FIELDS))
+        if size + len(request.fields) > MAX_FIELDS:
             group, size = [], 0
             groups.append(group)
-        group.append(one)
-        latest[one.key] = group, size + len(one.fields)
+        group.append(request)
+        latest[request.key] = group, size + len(request.fields)
     return groups

@@ -55,8 +55,8 @@ class BrokerCheck:
         try:
             client.list_topics(self._topic, timeout=ANSWER_SECONDS + behind)
         except KafkaException as error:
-            found: KafkaError = error.args[0]
-            return found
+            kafka_error: KafkaError = error.args[0]
+            return kafka_error
         return None
 
     def _is_new_client_answered(self) -> bool:

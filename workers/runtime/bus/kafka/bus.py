@@ -162,8 +162,8 @@ class KafkaBus(Bus):
 
     def _await_topics(self, names: Sequence[str]) -> None:
         deadline = time.monotonic() + RETRY_SECONDS
-        while len(found := self._partition_counts(names)) < len(names):
-            for name in set(names) - set(found):
+        while len(counts := self._partition_counts(names)) < len(names):
+            for name in set(names) - set(counts):
                 error = self._list_topics(name)[name].error
                 if error is not None and (not is_retriable(error) or time.monotonic() > deadline):
                     raise self._complaints.unavailable(error, f"topic {name}")

@@ -100,40 +100,40 @@ _PRODUCERS_ONLY = (
 )
 
 
-def consumer_settings(given: Mapping[str, str], group: str, client_id: str) -> Settings:
-    """Settings of a group member. What correctness rests on can't be overridden by `given`."""
+def consumer_settings(overrides: Mapping[str, str], group: str, client_id: str) -> Settings:
+    """Settings of a group member. What correctness rests on can't be overridden by `overrides`."""
     rules: Settings = dict(_CONSUMER_RULES)
     tunable: Settings = {**_ALL, **_CONSUMER, **_MEMBER}
-    if given.get("group.protocol", "classic") == "classic":
+    if overrides.get("group.protocol", "classic") == "classic":
         tunable |= _CLASSIC
-        if "session.timeout.ms" in given:  # which may be much shorter
+        if "session.timeout.ms" in overrides:  # which may be much shorter
             tunable["heartbeat.interval.ms"] = 1_000
         rules["partition.assignment.strategy"] = "cooperative-sticky"
-    return {**tunable, **_for_consumers(given), **rules, "group.id": group, "client.id": client_id}
+    return {**tunable, **_for_consumers(overrides), **rules, "group.id": group, "client.id": client_id}
 
 
-def reader_settings(given: Mapping[str, str]) -> Settings:
+def reader_settings(overrides: Mapping[str, str]) -> Settings:
     """Settings of a consumer that joins no group."""
-    free = {name: value for name, value in _for_consumers(given).items() if name != "group.protocol"}
+    free = {name: value for name, value in _for_consumers(overrides).items() if name != "group.protocol"}
     return {**_ALL, **_CONSUMER, **free, **_READER, **_CONSUMER_RULES, "group.id": "convoy-reader"}
 
 
-def producer_settings(given: Mapping[str, str], client_id: str) -> Settings:
+def producer_settings(overrides: Mapping[str, str], client_id: str) -> Settings:
     """Settings of a producer. A record is acknowledged soon, or not at all."""
-    return {**_ALL, **_PRODUCER, **_for_producers(given), **_PRODUCER_RULES, "client.id": client_id}
+    return {**_ALL, **_PRODUCER, **_for_producers(overrides), **_PRODUCER_RULES, "client.id": client_id}
 
 
-def admin_settings(given: Mapping[str, str]) -> Settings:
+def admin_settings(overrides: Mapping[str, str]) -> Settings:
     """Settings of an admin client."""
-    return {**_ALL, **_for_producers(given)}
+    return {**_ALL, **_for_producers(overrides)}
 
 
-def _for_consumers(given: Mapping[str, str]) -> Settings:
-    return {name: value for name, value in given.items() if not name.startswith(_PRODUCERS_ONLY)}
+def _for_consumers(overrides: Mapping[str, str]) -> Settings:
+    return {name: value for name, value in overrides.items() if not name.startswith(_PRODUCERS_ONLY)}
 
 
-def _for_producers(given: Mapping[str, str]) -> Settings:
-    return {name: value for name, value in given.items() if not name.startswith(_CONSUMERS_ONLY)}
+def _for_producers(overrides: Mapping[str, str]) -> Settings:
+    return {name: value for name, value in overrides.items() if not name.startswith(_CONSUMERS_ONLY)}
 
 
 class Complaints:
@@ -162,7 +162,7 @@ class Complaints:
 
         def answer() -> T:
             try:
-                found = question()
+                result = question()
             except KafkaException as error:
                 if error.args[0].code() not in UNANSWERED:
                     self._note_answer(client)
@@ -172,7 +172,7 @@ class Complaints:
                     raise self.unavailable(error.args[0], about) from error
                 raise
             self._note_answer(client)
-            return found
+            return result
 
         try:
             return persist(answer, RETRY_SECONDS)
@@ -237,12 +237,12 @@ _read_headers = methodcaller("headers")
 def _headers(message: "Message[bytes, bytes]") -> dict[str, bytes]:
     """Return the headers of a message; none if the name of one is not UTF-8. None of ours is like that."""
     try:
-        given = _read_headers(message)
+        headers = _read_headers(message)
     except SystemError:
         return {}
-    if not given:
+    if not headers:
         return {}
-    pairs = given.items() if isinstance(given, dict) else given
+    pairs = headers.items() if isinstance(headers, dict) else headers
     return {name: value if isinstance(value, bytes) else b"" for name, value in pairs}
 
 

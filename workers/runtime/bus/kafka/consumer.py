@@ -173,11 +173,13 @@ class KafkaConsumer(Consumer):
 
     @override
     async def pause(self, partitions: Sequence[TopicPartition]) -> None:
-        await self._owner.run(lambda: self._consumer.pause([as_kafka(one) for one in partitions]))
+        await self._owner.run(lambda: self._consumer.pause([as_kafka(partition) for partition in partitions]))
 
     @override
     async def resume(self, partitions: Sequence[TopicPartition]) -> None:
-        await self._owner.run(lambda: self._consumer.resume([as_kafka(one) for one in partitions]))
+        await self._owner.run(
+            lambda: self._consumer.resume([as_kafka(partition) for partition in partitions])
+        )
 
     @override
     async def close(self) -> None:
@@ -215,12 +217,12 @@ class KafkaConsumer(Consumer):
             return
         # Tasks in flight survive an outage only if it is noticed before the session ends.
         has_tasks = self._outlasts_outages and timeout < _IDLE_POLL_SECONDS
-        gone = self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)
-        if gone is not None and self._outlasts_outages:
-            logger.warning("replacing a client that no longer reaches the broker: %s", gone.str())
+        failure = self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)
+        if failure is not None and self._outlasts_outages:
+            logger.warning("replacing a client that no longer reaches the broker: %s", failure.str())
             self._replace_client()
-        elif gone is not None:
-            self._state.fail(as_bus_error(gone))
+        elif failure is not None:
+            self._state.fail(as_bus_error(failure))
 
     def _replace_client(self) -> None:
         """Join the group with a new client. The listener loses its partitions, but not its running tasks."""
@@ -256,8 +258,8 @@ class KafkaConsumer(Consumer):
         # After _MAX_POLL_EXCEEDED `lost` is called, and the next poll joins the group again.
         if not is_retriable(error) and error.code() != KafkaError._MAX_POLL_EXCEEDED:
             at = f" ({message.topic()}-{message.partition()})" if message.topic() else ""
-            found = as_bus_error(error)
-            self._state.failure = type(found)(f"{found}{at}")
+            bus_error = as_bus_error(error)
+            self._state.failure = type(bus_error)(f"{bus_error}{at}")
 
     def _on_error(self, error: KafkaError) -> None:
         # All else the client gets over by itself, or it comes as a message's error.

@@ -35,10 +35,10 @@ _LATEST = -1
 class KafkaReader(Reader):
     """Reads one partition at a time: going on where it stopped is cheap, a jump costs a round trip."""
 
-    def __init__(self, given: Mapping[str, str], patience: float) -> None:
+    def __init__(self, overrides: Mapping[str, str], patience: float) -> None:
         """`patience`: seconds that a broker may take to answer if nothing is known to be wrong with it."""
-        self._settings = reader_settings(given)
-        self._complaints = Complaints(given, patience)
+        self._settings = reader_settings(overrides)
+        self._complaints = Complaints(overrides, patience)
         self._owner = OwnerThread("kafka-reader")
         self._clients: list[Consumer] = []
         self._ends_thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="kafka-ends")
@@ -130,8 +130,8 @@ class KafkaReader(Reader):
             self._find_leaders(self._ends, topic)
 
         def ask() -> Mapping[TopicPartition, int]:
-            found = raise_errors(self._ends.offsets_for_times(asked, timeout=_CALL_SECONDS))
-            return {at: each.offset for at, each in zip(partitions, found, strict=True)}
+            offsets = raise_errors(self._ends.offsets_for_times(asked, timeout=_CALL_SECONDS))
+            return {at: entry.offset for at, entry in zip(partitions, offsets, strict=True)}
 
         return self._complaints.ask(self._ends, ask)
 

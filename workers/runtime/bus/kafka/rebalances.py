@@ -111,7 +111,7 @@ class Rebalances:
         """Keep partitions for the listener until the member has joined its group again. After a session
         without a broker the client takes them for lost, but without a broker no other member gets them."""
         state = self._state
-        mine = [one for one in partitions if from_kafka(one) in state.starts]
+        mine = [partition for partition in partitions if from_kafka(partition) in state.starts]
         for known in client.position(mine) if mine else ():
             at = from_kafka(known)
             state.away[at] = max(known.offset, state.starts.pop(at))
@@ -161,12 +161,12 @@ def _read_committed(
         return {}
     try:
         ask = partial(client.committed, partitions, timeout=5.0)
-        found = persist(lambda: raise_errors(ask()), _COMMITTED_SECONDS)
+        committed = persist(lambda: raise_errors(ask()), _COMMITTED_SECONDS)
     except KafkaException as error:
         raise as_bus_error(error.args[0]) from error
     return {
-        from_kafka(one): Committed(one.offset, one.metadata or "") if one.offset >= 0 else None
-        for one in found
+        from_kafka(entry): Committed(entry.offset, entry.metadata or "") if entry.offset >= 0 else None
+        for entry in committed
     }
 
 
@@ -183,4 +183,4 @@ def _unassign(client: Client, partitions: list[KafkaPartition]) -> None:
     """Confirm that partitions were taken away, perhaps before the client had them. It would refuse those,
     and then wait for a confirmation for ever, also when it is closed (librdkafka 2.16)."""
     assigned = set(map(from_kafka, client.assignment()))
-    client.incremental_unassign([one for one in partitions if from_kafka(one) in assigned])
+    client.incremental_unassign([partition for partition in partitions if from_kafka(partition) in assigned])

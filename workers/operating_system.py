@@ -28,6 +28,5 @@ def container_remedy() -> str:
 
 
 def require_linux(what: str) -> None:
-    """Raise `Unavailable` on any other system."""
     if remedy := container_remedy():
         raise Unavailable(what, "it needs Linux", remedy)

@@ -108,7 +108,6 @@ class Redactor:
         return f"Redactor({len(self.known)} known)"
 
     def __call__(self, text: str) -> str:
-        """Return the text, with a mark in the place of each secret."""
         for spelling in self._exact + _obtained:
             text = text.replace(spelling, MARK)
         if _ELLIPSIS in text:

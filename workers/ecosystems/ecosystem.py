@@ -60,7 +60,6 @@ class SourceChanges:
 
     @property
     def code(self) -> list[str]:
-        """The paths that are not documents."""
         return [path for path in self.paths if not _DOCUMENT.fullmatch(posixpath.basename(path))]
 
 

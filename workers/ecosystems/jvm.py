@@ -39,7 +39,6 @@ def _detect_gradle(files: ProjectFiles) -> ProjectKind | None:
 
 
 def _report_maven(check: str) -> Reporting:
-    """Return the commands for Surefire."""
     command = f"{check} --fail-at-end"
     recheck = f'{command} -Dsurefire.failIfNoSpecifiedTests=false -Dtest="{joined_arguments(",")}"'
     return Reporting(command, "**/target/surefire-reports/TEST-*.xml", recheck)

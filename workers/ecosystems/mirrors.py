@@ -70,7 +70,6 @@ class Mirror:
 
 
 def basic_login(user: str, password: str) -> str:
-    """Return the Authorization header for a user and a password."""
     return f"Basic {b64encode(f'{user}:{password}'.encode()).decode()}"
 
 

@@ -29,7 +29,6 @@ _RULE = re.compile(r"(?m)^([^\s#:=][^#:=\n]*)::?(?![:=])(?![^\n;#]*=)")
 
 
 def _detect_cmake(files: ProjectFiles) -> ProjectKind | None:
-    """Return the kind of a CMake project; None for other projects."""
     if not files.has(_LISTS):
         return None
     scripts = (path for path in files.paths if posixpath.basename(path) == _LISTS or path.endswith(".cmake"))
@@ -52,7 +51,6 @@ def _detect_cmake(files: ProjectFiles) -> ProjectKind | None:
 
 
 def _detect_make(files: ProjectFiles) -> ProjectKind | None:
-    """Return the kind of a project whose Makefile has a target for tests; None for other projects."""
     text = next((files.text(name) for name in _MAKEFILES if files.has(name)), "")
     targets = {target for rule in _RULE.findall(text) for target in rule.split()}
     test = next((name for name in ("test", "tests", "check") if name in targets), "")

@@ -42,7 +42,6 @@ _LINTERS = "biome|oxlint|prettier|stylelint"
 
 
 def _detect(files: ProjectFiles) -> ProjectKind | None:
-    """Return the kind of a Node project; None for other projects."""
     if not files.has(_PACKAGE, _PNPM_WORKSPACE):
         return None
     declared = str(files.table(_PACKAGE).get("packageManager", "")).partition("@")[0]

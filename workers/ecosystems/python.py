@@ -75,7 +75,6 @@ def _ranked(files: ProjectFiles, kind: ProjectKind | None) -> ProjectKind | None
 
 
 def _detect_python(files: ProjectFiles) -> ProjectKind | None:
-    """Return the kind of a Python project; None for other projects."""
     tools = files.table(_PYPROJECT, "tool")
     if files.has("uv.lock") or ("uv" in tools and not files.has("poetry.lock")):
         return _uv(files)
@@ -87,12 +86,10 @@ def _detect_python(files: ProjectFiles) -> ProjectKind | None:
 
 
 def _is_package(files: ProjectFiles) -> bool:
-    """Return whether the project is a Python package that pip can install."""
     return files.has("setup.py") or bool(files.table(_PYPROJECT).keys() & {"project", "build-system"})
 
 
 def _detect_tox(files: ProjectFiles) -> ProjectKind | None:
-    """Return the kind of a project that has tox run its tests; None for other projects."""
     settings = _tox_settings(files)
     if not settings.get("commands"):
         return None
@@ -225,7 +222,6 @@ def _check(files: ProjectFiles, python: str) -> str:
 
 
 def _report_pytest(check: str) -> Reporting:
-    """Return the commands for pytest."""
     # Otherwise one module that can't be imported hides the failures of all others.
     command = f"{check} --continue-on-collection-errors --junitxml={REPORT_FILE}"
     return Reporting(command, REPORT_FILE, command)

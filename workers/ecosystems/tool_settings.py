@@ -35,7 +35,6 @@ class ToolSettings:
 
     @property
     def home(self) -> Path:
-        """The home of the worker's user."""
         return Path(self.environment.get("HOME") or os.path.expanduser("~"))
 
     def locate(self, variable: str, default: str | Path) -> Path:

@@ -179,7 +179,6 @@ def _has_ssh_command(repository: Path | None, directory: Path | None, deadline: 
 
 @contextmanager
 def scratch_repository() -> Iterator[Path]:
-    """Create an empty bare repository, without hooks or settings, and remove it afterwards."""
     with TemporaryDirectory(prefix="convoy-git-") as name:
         git(None, ["init", "--quiet", "--bare", "--template=", "--", name])
         yield Path(name)

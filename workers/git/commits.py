@@ -133,7 +133,6 @@ class _Writer:
     yet."""
 
     def commit(self, number: int, landed: Landed) -> Iterator[bytes]:
-        """Yield one commit of the stream."""
         change = landed.change
         seconds = min(max(change.timestamp // 1000, 0), _MAX_SECONDS)
         name, address = trailers.COMMITTER

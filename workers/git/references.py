@@ -24,5 +24,4 @@ def defuse(text: str) -> str:
 
 
 def has_references(text: str) -> bool:
-    """Return whether a forge could find a mention or a reference to an issue in a text."""
     return _REFERENCE.search(text) is not None

@@ -343,7 +343,6 @@ def unread_format(reason: str) -> BadInput | None:
 
 
 def mirror_of(url: str, cache: Path) -> Path:
-    """Return the directory in which a URL is mirrored."""
     return cache / "git" / f"{sha256(url.encode()).hexdigest()[:24]}.git"
 
 

@@ -23,7 +23,6 @@ _MODES = {number: mode for mode, number in GIT_MODES.items()}
 
 
 def files_of(repo: pygit2.Repository, commit: str) -> dict[str, Entry]:
-    """Return all files, symbolic links and submodules of a commit."""
     files: dict[str, Entry] = {}
     pending = [(b"", repo[commit].peel(pygit2.Tree))]
     while pending:

@@ -44,7 +44,6 @@ class Grammar(NamedTuple):
     """The function of the package that gives the grammar."""
 
     def load(self) -> object:
-        """Return the grammar, for `tree_sitter.Language`."""
         return getattr(import_module(self.package), self.function)()
 
 

@@ -11,5 +11,4 @@ _LOCK_FILE = re.compile(
 
 
 def is_lock_file(path: str) -> bool:
-    """Return whether a package manager writes this file."""
     return bool(_LOCK_FILE.search(path))

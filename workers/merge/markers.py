@@ -21,7 +21,6 @@ _REGION = re.compile(
 
 
 def has_conflict(content: bytes) -> bool:
-    """Return whether a file holds markers of a conflict with others' edits."""
     return _START.search(content) is not None
 
 
@@ -37,7 +36,6 @@ def without_examples(path: str, content: bytes) -> bytes:
 
 
 def take_own_side(content: bytes) -> bytes:
-    """Resolve all conflicts in favour of the agent."""
     return _REGION.sub(lambda region: region["mine"], content)
 
 

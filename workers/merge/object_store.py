@@ -39,11 +39,9 @@ class ObjectStore:
         self._repository.set_odb(odb)
 
     def add(self, content: bytes) -> Oid:
-        """Keep a content."""
         return self._repository.create_blob(content)
 
     def content(self, blob: str) -> bytes:
-        """Return the bytes of a blob."""
         return self._objects.held[Oid(hex=blob).raw][1]
 
     def tree(self, files: Tree) -> Oid:
@@ -88,7 +86,6 @@ def entry_of(entry: IndexEntry) -> Entry:
 
 
 def file_entry(content: bytes) -> Entry:
-    """Return the entry of a regular file."""
     return Entry(blob=blob_id(content))
 
 
@@ -117,11 +114,9 @@ class _Objects(pygit2.OdbBackend):
         """Blobs that trees may name, held or not."""
 
     def read_cb(self, oid: Oid) -> tuple[int, bytes]:
-        """Type and bytes of an object."""
         return self.held[oid.raw]
 
     def read_header_cb(self, oid: Oid) -> tuple[int, int]:
-        """Type and size of an object."""
         if oid.raw in self.promised and oid.raw not in self.held:
             return ObjectType.BLOB, 0
         kind, data = self.held[oid.raw]
@@ -132,11 +127,9 @@ class _Objects(pygit2.OdbBackend):
         return *self.held[oid.raw], oid
 
     def write_cb(self, oid: Oid, data: bytes, kind: int) -> None:
-        """Keep an object."""
         self.held[oid.raw] = kind, bytes(data)
 
     def exists_cb(self, oid: Oid) -> bool:
-        """Return whether the object is held."""
         return oid.raw in self.held
 
     def refresh_cb(self) -> None:

@@ -40,7 +40,6 @@ def _significant(path: str, text: bytes) -> bytes:
 
 
 def _changed_lines(revision: Revision) -> tuple[Sequence[bytes], Sequence[bytes]]:
-    """Return the removed and the added lines."""
     patch = pygit2.Patch.create_from(*revision, flag=pygit2.enums.DiffOption.FORCE_TEXT, context_lines=0)
     lines = [(line.origin, line.raw_content[:-1]) for hunk in patch.hunks for line in hunk.lines]
     return [text for sign, text in lines if sign == "-"], [text for sign, text in lines if sign == "+"]

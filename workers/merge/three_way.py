@@ -166,7 +166,6 @@ class _Sides:
         return Sides(*contents)
 
     def clash(self, path: str) -> Clash:
-        """Describe why git could not merge a path."""
         base, ours, theirs = self.entries(path)
         if ours is None or theirs is None:
             return Clash(path, "one side deleted or renamed it, and the other changed it")

@@ -69,7 +69,6 @@ class TestDiff:
 
     @property
     def findings(self) -> list[CheckFinding]:
-        """All that the diff shows by itself."""
         return [CheckFinding(kind=kind, name=str(test)) for test, kind in self.weakened]
 
     @property

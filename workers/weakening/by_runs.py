@@ -29,7 +29,6 @@ class RunResult:
 
     @property
     def listed(self) -> Set[str]:
-        """All tests of the report."""
         return self.passed | self.failed | self.skipped
 
 

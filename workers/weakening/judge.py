@@ -25,7 +25,6 @@ class Judgement:
 
     @property
     def findings(self) -> list[CheckFinding]:
-        """The findings about the tests, and those about the check."""
         return [*self.tests.findings, *self.check]
 
 

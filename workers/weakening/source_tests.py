@@ -139,7 +139,6 @@ def tokens_of(*nodes: Node | None, with_strings: bool = True) -> Tokens:
 
 
 def parse_source(language: str, content: bytes) -> Node:
-    """Return the root of a file's syntax tree."""
     return Parser(Language(GRAMMARS[language].load())).parse(content).root_node
 
 

@@ -23,7 +23,6 @@ class Address:
 
     @property
     def is_web(self) -> bool:
-        """Whether the scheme is HTTP or HTTPS."""
         return self.scheme in ("http", "https")
 
     @property

@@ -89,7 +89,6 @@ class ForgeApi(GitHubAPI):
         self.host, self._client = host, client
 
     async def read(self, path: str, kind: type[T]) -> T:
-        """Get one value."""
         with self._explained(f"GET {path}"):
             return decoding.convert(await self.getitem(path, accept=_JSON), kind)
 

@@ -46,12 +46,10 @@ class PostJson(msgspec.Struct, kw_only=True):
 
     @property
     def author(self) -> str:
-        """The login of its author."""
         return self.user.login if self.user else ""
 
     @property
     def is_by_bot(self) -> bool:
-        """Whether its author is a program."""
         return self.user is not None and (self.user.type == "Bot" or has_bot_name(self.user.login))
 
     def as_comment(self, kind: CommentKind, *, is_settled: bool = False) -> ForgeComment:
@@ -114,7 +112,6 @@ class PullJson(PostJson, kw_only=True):
     node_id: str = ""
 
     def convert(self) -> PullRequest:
-        """Convert it to what all forges return."""
         ended = PullRequestState.MERGED if self.merged_at else PullRequestState.CLOSED
         return PullRequest(
             number=self.number,
@@ -129,7 +126,6 @@ class PullJson(PostJson, kw_only=True):
         )
 
     def is_from(self, head: RepositoryName) -> bool:
-        """Return whether its branch is in this repository."""
         return self.head.repo is not None and self.head.repo.full_name.lower() == str(head).lower()
 
 

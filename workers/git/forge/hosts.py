@@ -60,7 +60,6 @@ class ForgeHost:
 
     @property
     def api(self) -> str:
-        """The base URL of the REST API."""
         if self.kind is not ForgeKind.GITHUB:
             return f"{self.url}/api/{'v1' if self.kind is ForgeKind.GITEA else 'v4'}"
         own = Address.of(self.url)

@@ -37,7 +37,6 @@ class Annotation(NamedTuple):
 
 
 def annotations_of(syntax: Syntax, node: Node) -> Iterator[Annotation]:
-    """Yield the annotations of a declaration."""
     for name, value in _TAG.findall(field(node, "tag").replace(b'\\"', b'"')):
         parts = value.split(b",")
         yield Annotation(name, b'"%s"' % parts[name == b"protobuf" and len(parts) > 1])

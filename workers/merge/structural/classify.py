@@ -23,7 +23,6 @@ _NAME_FIELDS = ("alias", "name", "key", "left", "pattern", "field")
 
 
 def classify(syntax: Syntax, parent: Node, items: Sequence[Item]) -> None:
-    """Fill in `kind`, `name` and `rank` of the items of a node."""
     default = _default_kind(syntax, parent)
     assigned = _assigned_kind(syntax, parent) if default is ItemKind.STATEMENT else default
     for item in items:

@@ -30,7 +30,6 @@ class StructuralMerge(NamedTuple):
 
 
 def is_supported(path: str) -> bool:
-    """Return whether there are rules for a file of this name."""
     return (format_of(path) in SYNTAXES or path.lower().endswith(_DOCUMENTS)) and not is_lock_file(path)
 
 

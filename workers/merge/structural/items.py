@@ -64,17 +64,14 @@ class Item:
 
     @property
     def content(self) -> bytes:
-        """The item's text, including its comments."""
         return self.comments + self.text + self.tail
 
     @cached_property
     def compact(self) -> bytes:
-        """The item's text without white space."""
         return b"".join(self.text.split())
 
     @cached_property
     def words(self) -> Counter[bytes]:
-        """The words of its text."""
         return count_words(self.text)
 
     def __str__(self) -> str:
@@ -105,7 +102,6 @@ class ItemList(NamedTuple):
 
 
 def count_words(text: bytes) -> Counter[bytes]:
-    """Count the names and numbers in a text."""
     return Counter(re.findall(rb"[\w\x80-\xff]+", text))
 
 

@@ -41,7 +41,6 @@ def combine(versions: Sequence[ItemList], ours: Matching, theirs: Matching) -> l
 
 
 def are_equal(left: Sequence[Item], right: Sequence[Item]) -> bool:
-    """Return whether two runs of items have the same contents."""
     return [item.content for item in left] == [item.content for item in right]
 
 

@@ -70,7 +70,6 @@ async def skipped_points(bus: Bus, dead_letters: str) -> set[tuple[str, int, int
 
 
 async def all_letters(bus: Bus, dead_letters: str) -> list[Record]:
-    """Yield every record of the dead-letters topic, partition by partition."""
     return [record async for records in _letters(bus, dead_letters, {}) for record in records]
 
 

@@ -36,7 +36,6 @@ class Record(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def at(self) -> TopicPartition:
-        """The partition that it came from."""
         return TopicPartition(self.topic, self.partition)
 
 
@@ -135,9 +134,7 @@ class Consumer(Protocol):
         is not paused."""
         ...
 
-    async def resume(self, partitions: Sequence[TopicPartition]) -> None:
-        """Fetch from these partitions again."""
-        ...
+    async def resume(self, partitions: Sequence[TopicPartition]) -> None: ...
 
     async def close(self) -> None:
         """Leave the group (`revoked` is called for what is still assigned)."""
@@ -187,9 +184,7 @@ class Reader(Protocol):
         any read)."""
         ...
 
-    async def close(self) -> None:
-        """Give up the reader."""
-        ...
+    async def close(self) -> None: ...
 
 
 class Bus(Protocol):
@@ -211,13 +206,9 @@ class Bus(Protocol):
         """
         ...
 
-    def producer(self, client_id: str) -> Producer:
-        """Writes records."""
-        ...
+    def producer(self, client_id: str) -> Producer: ...
 
-    def reader(self) -> Reader:
-        """Create a reader without a group."""
-        ...
+    def reader(self) -> Reader: ...
 
     async def partition_counts(self, topics: Sequence[str]) -> Mapping[str, int]:
         """Return the partition count of each of the topics that exists.
@@ -235,6 +226,4 @@ class Bus(Protocol):
         """
         ...
 
-    async def close(self) -> None:
-        """Give up all clients."""
-        ...
+    async def close(self) -> None: ...

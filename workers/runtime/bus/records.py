@@ -63,7 +63,6 @@ class ReadAhead(Generic[R]):
 
 
 def key_of(value: ProposalRecord | StoredResult | Event | JobFact) -> str:
-    """Return the key under which a record is written."""
     match value:
         case ProposalRecord(workspace=workspace):
             return workspace

@@ -134,12 +134,10 @@ class Tracing:
             get_current_span().add_event(name, attributes)
 
     def note(self, attributes: Attributes) -> None:
-        """Add attributes to the current span."""
         if self._tracer is not None:
             get_current_span().set_attributes(attributes)
 
     def fail(self, error: str) -> None:
-        """Mark the current span as failed."""
         if self._tracer is not None:
             _fail(get_current_span(), error)
 
@@ -168,7 +166,6 @@ class Tracing:
         return self.begin("convoy.task", record.headers, SpanKind.CONSUMER, attributes)
 
     def describe(self, task: Task) -> None:
-        """Name the task in the current span."""
         if self._tracer is None:
             return
         span = get_current_span()

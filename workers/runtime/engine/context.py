@@ -31,7 +31,6 @@ class EngineContext:
     tracing: Tracing = OFF
 
     def dead_letter(self, record: Record, reason: str, detail: str, attempts: int = 1) -> Outgoing:
-        """Return the dead letter of a record that can't be handled."""
         self.metrics.dead_letters.inc()
         return dead_letter(
             self.codec, self.dead_letters, record, reason, detail, attempts, self.group, self.now()

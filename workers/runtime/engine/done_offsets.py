@@ -64,7 +64,6 @@ class Offsets:
         return Committed(self.base, encode(self.base, self.done))
 
     def finish(self, offsets: Collection[int]) -> None:
-        """Mark these offsets as done."""
         for offset in offsets:
             self.open.pop(offset, None)
         self.dropped.difference_update(offsets)

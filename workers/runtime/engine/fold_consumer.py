@@ -44,9 +44,7 @@ class FoldConsumer(Protocol[S]):
     name: str
     topic: str
 
-    def empty(self, key: str) -> S:
-        """Return the state of a key that was never seen."""
-        ...
+    def empty(self, key: str) -> S: ...
 
     async def load(self, wanted: Mapping[str, Wanted[S]], read: ReadFields) -> Mapping[str, S]:
         """Read what is missing in memory, by key of one partition. A state may be loaded in parts, as far as

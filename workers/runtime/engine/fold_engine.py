@@ -110,7 +110,6 @@ class FoldEngine(Generic[S]):
                 await asyncio.sleep(max(0.0, min(limits.rest * took, limits.beat_seconds - took)))
 
     def _poll_seconds(self, now: float) -> float:
-        """Return how long the next poll may wait for a record."""
         limits = self._limits
         is_waiting = self._stops or any(partition.due for partition in self._partitions.values())
         if is_waiting or now - self._active_at < limits.idle_seconds:
@@ -139,7 +138,6 @@ class FoldEngine(Generic[S]):
         self._metrics.rebalances.inc()
 
     async def lost(self, partitions: Sequence[TopicPartition]) -> None:
-        """Drop the partitions, as after a revocation."""
         await self.revoked(partitions)
 
     # Step 2: fold -----------------------------------------------------------------------------

@@ -32,9 +32,7 @@ class Handler(Protocol):
         must not raise, whatever the record is."""
         ...
 
-    async def close(self) -> None:
-        """Give up whatever the handler holds."""
-        ...
+    async def close(self) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)

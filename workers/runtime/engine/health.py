@@ -40,7 +40,6 @@ class Health:
         self.turned_at = self.progressed_at = self.clock()
 
     def started(self) -> None:
-        """Note that the engine starts, for the first time or again."""
         self.turned_at = self.progressed_at = self.clock()
         self.behind, self.failure, self.interruption = False, "", ""
         self.stopped.clear()

@@ -57,7 +57,6 @@ class Delivery:
 
     @property
     def at(self) -> tuple[int, int]:
-        """The partition and offset of the record."""
         return self.record.partition, self.record.offset
 
     @property
@@ -82,7 +81,6 @@ class Lane:
 
 
 def tasks_of(lanes: Iterable[Lane]) -> list["asyncio.Task[None]"]:
-    """Return the asyncio tasks of those lanes that have one."""
     return [lane.task for lane in lanes if lane.task is not None]
 
 
@@ -115,7 +113,6 @@ class _Turns:
         return iter(self._priorities)
 
     def next(self) -> Lane | None:
-        """Take the lane whose turn it is, or None."""
         if not self._lines:
             return None
         lane = next(iter(self._lines[max(self._lines)].values()))[0]
@@ -155,7 +152,6 @@ class Lanes:
         """Keys that wait for a retry."""
 
     def add(self, delivery: Delivery) -> None:
-        """Queue a task under its key."""
         key = delivery.record.partition, delivery.record.key
         lane = self._lanes.get(key)
         if lane is None:
@@ -224,7 +220,6 @@ class Lanes:
 
     @property
     def is_full(self) -> bool:
-        """Whether all slots are taken."""
         return self.running >= self._slots
 
     @property

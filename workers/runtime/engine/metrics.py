@@ -65,12 +65,10 @@ class EngineMetrics:
 
     @cached_property
     def commit_seconds(self) -> Histogram:
-        """The histogram of a fold engine's commit times."""
         return self._families.commit_seconds.labels(self._name)
 
     @cached_property
     def task_seconds(self) -> Histogram:
-        """The histogram of a pool engine's task times."""
         return self._families.task_seconds.labels(self._name)
 
     @cached_property
@@ -81,6 +79,5 @@ class EngineMetrics:
         return working, waiting, stuck
 
     def show_agents(self, working: int, waiting: int, stuck: int) -> None:
-        """Set the agents of a pool engine, by state."""
         for gauge, count in zip(self._agents, (working, waiting, stuck), strict=True):
             gauge.set(count)

@@ -247,7 +247,6 @@ class PoolEngine:
         self._polled_at = now
 
     def _poll_timeout(self, now: float) -> float:
-        """Return how long the next poll may wait for a record."""
         if not len(self._lanes):
             return self._limits.idle_poll_seconds
         unblocks_at = self._lanes.unblocks_at

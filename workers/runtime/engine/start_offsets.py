@@ -18,7 +18,6 @@ Watermarks = Mapping[TopicPartition, tuple[int, int]]
 
 
 async def watermarks(bus: Bus, partitions: Iterable[TopicPartition]) -> Watermarks:
-    """Return the current first and next offsets of partitions."""
     reader = bus.reader()
     try:
         # One request tells which partitions are empty. Each other one takes two more.

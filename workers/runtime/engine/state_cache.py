@@ -18,7 +18,6 @@ class StateCache(LRUCache[tuple[int, str], S]):
         self._count, self._size = count, size
 
     def forget(self, partition: int) -> None:
-        """Drop the states of a partition."""
         for name in [name for name in self if name[0] == partition]:
             del self[name]
 

@@ -47,7 +47,6 @@ class ChangeWaiters:
                     del self._waiting[name]
 
     def notify(self, fields: Iterable[str]) -> None:
-        """Set the events that wait for these fields."""
         for name in fields:
             for event in self._waiting.get(name, ()):
                 event.set()

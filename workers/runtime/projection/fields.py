@@ -30,12 +30,10 @@ class Stored(msgspec.Struct, frozen=True, array_like=True):
 
 
 def change_field(workspace: str, number: int) -> str:
-    """Return the name of the field of a change."""
     return f"c:{workspace}:{number}"
 
 
 def version_field(workspace: str, path: str, number: int) -> str:
-    """Return the name of the field of what a path has held before."""
     return f"v:{workspace}:{number}:{path}"
 
 
@@ -45,7 +43,6 @@ def results_field(task_id: str) -> str:
 
 
 def change_in(raw: bytes) -> Change:
-    """Return the change that the field holds."""
     return _CHANGES.decode(raw)
 
 

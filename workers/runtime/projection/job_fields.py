@@ -56,17 +56,14 @@ _pack = msgspec.msgpack.encode
 
 
 def job_field(job_id: str) -> str:
-    """Return the name of a job's header field."""
     return _HEADER + job_id
 
 
 def ledger_field(job_id: str) -> str:
-    """Return the name of the field that holds a job's ledger alone."""
     return _field(_PART, job_id, "ledger")
 
 
 def ledger_in(raw: bytes | None) -> Ledger:
-    """Return the ledger that the field holds."""
     return decoding.from_msgpack(raw, type=Ledger) if raw is not None else Ledger()
 
 
@@ -81,12 +78,10 @@ def imported_in(raw: bytes | None) -> Imported | None:
 
 
 def messages_field(job_id: str, task_id: str) -> str:
-    """Return the name of the field that holds the messages to a task."""
     return _field(_MESSAGES, job_id, task_id)
 
 
 def messages_in(raw: bytes | None) -> tuple[UserMessage, ...]:
-    """Return the messages that the field holds."""
     return decoding.from_msgpack(raw, type=tuple[UserMessage, ...]) if raw is not None else ()
 
 

@@ -72,17 +72,14 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
 
 
 def head_field(workspace: str) -> str:
-    """Return the name of the field of a workspace's head."""
     return _HEAD + workspace
 
 
 def forgotten_field(workspace: str) -> str:
-    """Return the name of the field that marks an erased workspace."""
     return FORGOTTEN + workspace
 
 
 def file_field(workspace: str, path: str) -> str:
-    """Return the name of the field of what a path holds."""
     return f"f:{workspace}:{path}"
 
 
@@ -97,17 +94,14 @@ def job_field(workspace: str, job_id: str) -> str:
 
 
 def head_in(raw: bytes | None) -> Head:
-    """Return the head that the field holds."""
     return _HEADS.decode(raw) if raw is not None else Head()
 
 
 def file_in(raw: bytes | None) -> File:
-    """Decode the field of a path."""
     return _FILES.decode(raw) if raw is not None else NO_FILE
 
 
 def round_in(raw: bytes | None) -> Round:
-    """Return a task's latest round, by its field."""
     return _ROUNDS.decode(raw) if raw is not None else NO_ROUND
 
 

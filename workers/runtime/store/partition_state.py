@@ -198,7 +198,6 @@ class RedisStore(StateStore):
         return {field_name(name): value for name, value in fields.items() if name != OWNER.encode()}
 
     async def drop(self, partition: int) -> None:
-        """Forget the partition's states."""
         with reached():
             await self._redis.delete(self.key(partition))
 
@@ -222,7 +221,6 @@ class _ShadowStore(RedisStore):
     """The shadow hashes of a store, while a rebuild fills them."""
 
     def key(self, partition: int, shadow: bool = True) -> str:
-        """Return the shadow hash of a partition."""
         return super().key(partition, shadow=True)
 
 

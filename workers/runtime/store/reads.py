@@ -32,12 +32,10 @@ def field_bytes(name: str) -> bytes:
 
 
 def field_name(raw: bytes) -> str:
-    """Decode a field name that `field_bytes` has encoded."""
     return raw.decode("utf-8", "surrogateescape")
 
 
 def batches(whole: Sequence[T], size: int) -> Iterator[Sequence[T]]:
-    """Split a sequence into batches of at most `size` items, in order."""
     for start in range(0, len(whole), size):
         yield whole[start : start + size]
 
@@ -66,7 +64,6 @@ class _Answer:
         self.left = left
 
     def put(self, number: int, values: Values) -> None:
-        """Store one part of the response."""
         self.parts[number] = values
         self.left -= 1
         if not self.left and not self.future.done():

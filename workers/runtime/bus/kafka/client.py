@@ -113,7 +113,6 @@ def consumer_settings(overrides: Mapping[str, str], group: str, client_id: str) 
 
 
 def reader_settings(overrides: Mapping[str, str]) -> Settings:
-    """Settings of a consumer that joins no group."""
     free = {name: value for name, value in _for_consumers(overrides).items() if name != "group.protocol"}
     return {**_ALL, **_CONSUMER, **free, **_READER, **_CONSUMER_RULES, "group.id": "convoy-reader"}
 
@@ -124,7 +123,6 @@ def producer_settings(overrides: Mapping[str, str], client_id: str) -> Settings:
 
 
 def admin_settings(overrides: Mapping[str, str]) -> Settings:
-    """Settings of an admin client."""
     return {**_ALL, **_for_producers(overrides)}
 
 
@@ -247,7 +245,6 @@ def _headers(message: "Message[bytes, bytes]") -> dict[str, bytes]:
 
 
 def as_record(message: "Message[bytes, bytes]") -> Record:
-    """Return a message without error, as the engines know it."""
     topic, partition, offset = message.topic(), message.partition(), message.offset()
     # The client's types allow for None: a message without error has all three.
     assert topic is not None and partition is not None and offset is not None
@@ -282,7 +279,6 @@ def as_kafka(partition: TopicPartition, offset: int | None = None) -> KafkaParti
 
 
 def as_offsets(offsets: Mapping[TopicPartition, Committed]) -> list[KafkaPartition]:
-    """Offsets to be committed, in the client's type."""
     return [
         KafkaPartition(at.topic, at.partition, committed.offset, committed.metadata)
         for at, committed in offsets.items()
@@ -290,7 +286,6 @@ def as_offsets(offsets: Mapping[TopicPartition, Committed]) -> list[KafkaPartiti
 
 
 def from_kafka(partition: KafkaPartition) -> TopicPartition:
-    """Return a partition of the client in our type."""
     return TopicPartition(partition.topic, partition.partition)
 
 

@@ -35,7 +35,6 @@ class MemberState:
             self.epochs[at] = self.epochs.get(at, 0) + 1
 
     def forget(self, partitions: Collection[TopicPartition]) -> None:
-        """Drop these partitions and their held records."""
         for at in partitions:
             self.starts.pop(at, None)
         self.held = [record for record in self.held if record.at not in partitions]

@@ -12,8 +12,8 @@ from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.leases import Say
 from codeconvoy.orchestrator.hosting.local.outages import read_patiently
+from codeconvoy.orchestrator.hosting.local.reservations import Say
 from codeconvoy.orchestrator.views.lookup import default_recipient, find_job, find_job_or_task
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState

@@ -13,7 +13,7 @@ import pytest
 
 from codeconvoy.orchestrator.hosting.local.data_directory import fleet_process
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.leases import socket_address
+from codeconvoy.orchestrator.hosting.local.reservations import socket_address
 from tests.support.fleets import until
 from tests.support.git_repos import git, repository
 from tests.support.services import jar_cache
@@ -151,6 +151,34 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert has_ended(fleet) and user.fleet() is None
 
 
+def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
+    user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="red", TMUX_PANE="%1")
+    [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
+    user.run_goal("echo $COLOUR > second.txt", COLOUR="blue", TMUX_PANE="%2")
+    warning = " ".join(user.shown.decode().partition("their values of:")[2].split())
+    assert warning.startswith("toolchains and shared files, COLOUR."), user.shown
+    assert "+red" in git(user.repository, "log", "--all", "-p", "--", "second.txt")
+
+    roles = user.repository.with_name("roles.toml")
+    roles.write_text(roles.read_text() + roles.read_text().replace("roles.script", "roles.added"))
+    added = user.type("run", "--agent", "added", "RUN echo 3 > third.txt", COLOUR="red")
+    assert added.wait(300) == 0, user.shown
+    assert not has_ended(agent)
+    user.script(*CONVOY, "down")
+
+
+def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
+    up = user.type("up", "--no-view", "--roles", "script", STAGE="red", ONLY_THERE="1")
+    shown = user.shown
+    until(lambda: b"The fleet is up" in shown, lambda: repr(shown), 300)
+    workers = user.processes("script")
+    user.run_goal("echo 1 > one.txt", STAGE="blue", ONLY_HERE="1")
+    assert b"their values of: STAGE." in user.shown
+    assert user.processes("script") == workers and up.poll() is None
+    user.script(*CONVOY, "down")
+    assert up.wait(WAIT_SECONDS) == 0 and not (user.data / "fleet.sock").exists()
+
+
 def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
     user.script("-c", CLIENT, CONVOY_LINGER_SECONDS="2")
     fleet = user.fleet()
@@ -161,6 +189,7 @@ def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(use
 def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     assert user.type("jobs").wait(300) == 0
     fleet = user.fleet()
+    assert user.processes("projector") and not user.processes("orchestrator") | user.processes("runner")
     assert user.type("clean").wait(300) == 0, user.shown
     assert has_ended(fleet) and user.fleet() is None
 

@@ -60,7 +60,7 @@ async def retry_with_room(work: Callable[[], Awaitable[T]], folders: Sequence[Pa
 
 @contextmanager
 def ignoring_full_disk() -> Iterator[None]:
-    """Go on if a line of progress can't be written, because the output goes to a file on a full disk."""
+    """Continue if a line of progress can't be written, because the output goes to a file on a full disk."""
     try:
         yield
     except OSError as error:

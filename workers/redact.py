@@ -244,7 +244,7 @@ def is_random(value: str) -> bool:
 
 
 def _is_real(value: str) -> bool:
-    """Return whether a URL's password is no placeholder."""
+    """Return whether a URL's password is not a placeholder."""
     return not _PLACEHOLDER.match(value)
 
 

@@ -113,7 +113,7 @@ async def run_program_async(
     The call waits until all pipes are closed, also by processes that the program leaves in the background.
     To avoid that, pass files for `given` and for `output`, which then receives both output streams.
     """
-    import asyncio  # `convoy merge` imports this module, and starts anew for each file
+    import asyncio  # `convoy merge` imports this module, and is started once for each file
 
     process = await asyncio.create_subprocess_exec(
         *argv,

@@ -230,7 +230,7 @@ async def connect(
     client = kafka_settings(settings, found.kafka)
     if process == CLIENT:  # a process of the fleet repeats a write that timed out; a command has one attempt
         client = {"delivery.timeout.ms": f"{RETRY_SECONDS * 1000:.0f}", **client}
-    bus = KafkaBus(client, embedded=found.embedded, patience=patience)
+    bus = KafkaBus(client, embedded=found.embedded, answer_seconds=patience)
     redis = open_redis(found.redis)
     fleet = Fleet(
         bus=bus,

@@ -134,8 +134,8 @@ def test_a_start_is_noted_once_until_it_is_struck_out(shelf: Opened) -> None:
             await attempts.note(places[0], alone)
             await here.forget_scripts()
             assert await attempts.begin(places) == {at: Attempt() for at in places} | {places[0]: alone}
-            await attempts.strike_out(places[:5])
-            await attempts.strike_out([])
+            await attempts.forget_starts(places[:5])
+            await attempts.forget_starts([])
             assert await attempts.begin(places) == {at: Attempt() for at in places[5:]}
             assert await attempts.begin([]) == {}
 
@@ -193,7 +193,7 @@ def test_redis_that_is_away_is_unavailable_for_all_who_ask() -> None:
         redis = open_redis(NOBODY)
         store, attempts = RedisStore(redis, "p", "s"), RedisAttempts(redis, "p", "g")
         asked = [store.load(0, ["a"]), store.load(1, ["b"]), attempts.begin([(0, 1)])]
-        asked += [store.commit("me", [Write(0, 0, 1, {})]), attempts.strike_out([(0, 1)])]
+        asked += [store.commit("me", [Write(0, 0, 1, {})]), attempts.forget_starts([(0, 1)])]
         found = await asyncio.gather(*asked, return_exceptions=True)
         assert [type(one) for one in found] == [Unavailable] * 5
         await redis.aclose()

@@ -45,7 +45,7 @@ def test_a_commit_without_a_broker_ends_and_the_member_keeps_its_partitions(tmp_
         commit = asyncio.ensure_future(member.consumer.commit({AT: Committed(0, "during")}))
         await member.until(commit.done)
         assert isinstance(commit.exception(), Unavailable)
-        await member.until(lambda: member.consumer.is_broker_away)
+        await member.until(lambda: member.consumer.is_broker_down)
         if is_restarted:
             restart = asyncio.ensure_future(asyncio.to_thread(kafka.start))
             await member.until(restart.done)

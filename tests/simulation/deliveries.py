@@ -15,7 +15,7 @@ from typing import Any
 
 from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from codeconvoy.workers.runtime.engine.handler import AWAY, Handler
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
 from tests.simulation.process import SimProcess
 from tests.simulation.services import Notes, WatchedBroker
 
@@ -30,7 +30,7 @@ class Ending(Enum):
     """How a call ended."""
 
     RESULT = auto()
-    AWAY = auto()
+    OUTAGE_ERRORS = auto()
     FAILED = auto()
     UNREADABLE = auto()
     """A later version may be able to read it: its partition stops."""
@@ -168,7 +168,7 @@ class Deliveries:
 
     def _is_reason(self, before: Run) -> bool:
         """Whether what became of a call that has ended is a reason for another one."""
-        if not before.is_claimed or before.ending in (Ending.AWAY, Ending.UNREADABLE):
+        if not before.is_claimed or before.ending in (Ending.OUTAGE_ERRORS, Ending.UNREADABLE):
             return True
         if before.engine.process.dead or before.engine.is_closed or self._is_lost(before):
             return True
@@ -224,8 +224,8 @@ class RecordingHandler:
             run.outputs = len(outputs)
             ending = Ending.CANCELLED if run.is_cancelled else Ending.RESULT
             return outputs
-        except AWAY:
-            ending = Ending.AWAY
+        except OUTAGE_ERRORS:
+            ending = Ending.OUTAGE_ERRORS
             raise
         except Exception as error:
             unreadable = isinstance(error, Undecodable) and not error.is_garbage

@@ -266,7 +266,7 @@ class Uncounted:
     async def note(self, at: At, attempt: Attempt) -> None:
         """Nothing."""
 
-    async def strike_out(self, done: Sequence[At]) -> None:
+    async def forget_starts(self, done: Sequence[At]) -> None:
         """Nothing."""
 
 
@@ -291,8 +291,8 @@ class AlwaysAlone:
     async def note(self, at: At, attempt: Attempt) -> None:
         await self.inner.note(at, attempt)
 
-    async def strike_out(self, done: Sequence[At]) -> None:
-        await self.inner.strike_out(done)
+    async def forget_starts(self, done: Sequence[At]) -> None:
+        await self.inner.forget_starts(done)
 
 
 @dataclass(frozen=True, slots=True)

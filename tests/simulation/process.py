@@ -245,10 +245,10 @@ class SimAttempts:
         await self._notes.kept.note(at, attempt)
         await self._begin("note", [at] if attempt.alone else [])
 
-    async def strike_out(self, done: Sequence[At]) -> None:
-        await self._to.before("strike_out")
-        await self._notes.kept.strike_out(done)
-        await self._to.after("strike_out")
+    async def forget_starts(self, done: Sequence[At]) -> None:
+        await self._to.before("forget_starts")
+        await self._notes.kept.forget_starts(done)
+        await self._to.after("forget_starts")
 
     async def _begin(self, name: str, starts: Sequence[At]) -> None:
         places = {(self._process.kind, *at) for at in starts}

@@ -65,7 +65,7 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
 
 
 def shortened(fact: JobFact) -> JobFact:
-    """Return the answer alone, if a fact with all that belongs to it fits into no record."""
+    """Return only the answer, for a fact that is too large for a record."""
     match fact.payload:
         case RoundAnswered(task_id=task_id, round=round_, answer=answer, result=result, proposal=proposal):
             reason = answer.reason or (TOO_LARGE if result is not None else "")
@@ -127,7 +127,7 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
 
 
 def merge_task_of(record: ProposalRecord, verdict: Verdict) -> Task | None:
-    """Return the merge that is to be made now, because of a record; None if there is none."""
+    """Return the merge task that a record calls for; None if there is none."""
     conflict = verdict.conflict
     if conflict is None or verdict.answer is not None:
         return None

@@ -61,7 +61,7 @@ class Detector(FoldConsumer[Workspace]):
 
     @override
     def wait(self, state: Workspace) -> int | None:
-        """Deadlines are the orchestrator's."""
+        """Return None: the orchestrator watches all deadlines."""
         return None
 
     @override
@@ -79,8 +79,8 @@ class Detector(FoldConsumer[Workspace]):
             outputs += self._task(task)
         return after, outputs
 
-    # A record may hold names so long that what follows from it fits into no record. That is left out, by
-    # every replica alike: an answer is asked for again, and given in short.
+    # A record may hold names so long that its outputs don't fit into a record. Every replica drops those
+    # alike. An answer is shortened instead, because it would be requested again.
 
     def _events(self, events: Iterator[Event]) -> Iterator[Outgoing]:
         for event in events:

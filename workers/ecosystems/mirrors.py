@@ -23,7 +23,7 @@ class WebOrigin(NamedTuple):
         """Return the server of a URL.
 
         Raises:
-            ValueError: it is no URL of HTTP or HTTPS.
+            ValueError: it is not an HTTP or HTTPS URL.
         """
         parts = urlsplit(url)
         if parts.scheme not in DEFAULT_PORTS or not parts.hostname:

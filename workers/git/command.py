@@ -109,7 +109,7 @@ def git(
         repository: the git directory.
         arguments: the subcommand and what follows; the caller puts `--` before what a user gave.
         deadline: seconds until the command and all of its children are killed.
-        given: what it reads from its standard input.
+        given: its standard input.
         further: extra environment variables.
         config: settings for this command, as for `git -c`.
         with_errors: append its standard error, which has the lines that a remote has sent.

@@ -64,7 +64,7 @@ class Rules:
     defuses: bool = False
     """Messages must not mention people or refer to issues, because the commits are for a pull request."""
 
-    def obstacle(self, path: str, entry: Entry) -> str:
+    def why_unwritable(self, path: str, entry: Entry) -> str:
         """Return why a file is not written; empty if it is.
 
         What people have committed has been through any filter, also if it moves.
@@ -83,7 +83,7 @@ class Rules:
         """
         left = {path: (after, change) for change in changes for path, _, after in change.files}
         for path, (entry, change) in left.items():
-            reason = "" if entry is None else self.obstacle(path, entry)
+            reason = "" if entry is None else self.why_unwritable(path, entry)
             if reason:
                 remedy = f"Undo it (convoy undo {change.job_id}), or commit the file with git"
                 raise BadInput(path, reason, remedy)
@@ -159,7 +159,7 @@ class _Writer:
 
     def _file(self, path: str, before: Entry | None, after: Entry, content: bytes | None) -> Iterator[bytes]:
         mode = GIT_MODES[after.mode]
-        if self.rules.obstacle(path, after):
+        if self.rules.why_unwritable(path, after):
             return
         if content is not None:
             if after.mode in (Mode.FILE, Mode.EXECUTABLE):

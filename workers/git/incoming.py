@@ -98,7 +98,7 @@ def incoming(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> Differe
     first, *others = _merge_bases(repo, tip, heads)
     changes = changed_files(repo, first, tip)
     for other in others:
-        # Both sides hold both: what only one of them has changed is no news.
+        # Both sides hold both: what only one of them has changed is already known.
         common = repo.merge_base(pygit2.Oid(hex=first), pygit2.Oid(hex=other))
         changed_here = changed_files(repo, str(common), first)
         for path, (old, new) in changed_files(repo, str(common), other).items():

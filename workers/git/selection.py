@@ -227,7 +227,7 @@ def _checked(content: bytes) -> bytes:
 
 
 def _check_creatable(path: str, files: Files) -> None:
-    """A path can be made only if nothing else is in its way, and it is no glob."""
+    """Check that nothing is in the way of a new path, and that it is not a glob."""
     if "*" in path or "?" in path:
         raise Unfit("names no file, and globs belong in `files`")
     parts = path.split("/")

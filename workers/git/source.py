@@ -210,7 +210,7 @@ def _lookup(repo: pygit2.Repository, ref: str) -> pygit2.Reference | None:
 
 
 def ref_tip(source: Source, ref: str) -> str | None:
-    """Return the commit that a ref names now; None: there is none any more."""
+    """Return the commit that a ref names now; None if the ref is gone."""
     return _resolve(source.opened, ref)
 
 
@@ -218,7 +218,7 @@ def refresh(source: Source) -> None:
     """Bring the mirror of a URL up to date; a local repository always is.
 
     Raises:
-        BadInput: the remote is no repository any more.
+        BadInput: the remote is no longer a repository.
         Unavailable: the remote can't be reached.
     """
     if isinstance(source.location, Remote):

@@ -21,7 +21,7 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.events import Usage
 from codeconvoy.workers.llm.provider import Call, Message, Origin
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 KEEP_SECONDS = 7 * 24 * 3_600
 KEEP_MEGABYTES = 1_024
@@ -204,13 +204,13 @@ class RedisPrompts(PromptStore):
         entry = msgspec.msgpack.encode(call)
         args: list[bytes | int] = [self._keep.seconds, self._keep.megabytes * 2**20, MAX_CALLS, entry]
         calls = self._key("calls", origin.workspace, origin.task_id)
-        with reached():
+        with unavailable_on_error():
             await self._put(keys=[*self._accounts(), calls, *fitting], args=[*args, *fitting.values()])
         return len(fitting) == len(texts)
 
     @override
     async def calls(self, workspace: str, task_id: str) -> tuple[KeptCall, ...]:
-        with reached():
+        with unavailable_on_error():
             found = await cast("Any", self._redis.lrange(self._key("calls", workspace, task_id), 0, -1))
         return tuple(decoding.from_msgpack(entry, type=KeptCall) for entry in found)
 
@@ -228,7 +228,7 @@ class RedisPrompts(PromptStore):
         """Append a batch of entries to the transcript of a task."""
         batch = zlib.compress(msgspec.msgpack.encode((uuid.uuid4().hex, entries)), _LEVEL)
         args: list[bytes | int] = [self._keep.seconds, self._keep.megabytes * 2**20, MAX_BATCHES, batch]
-        with reached():
+        with unavailable_on_error():
             await self._put(keys=[*self._accounts(), self._key("transcript", workspace, task_id)], args=args)
 
     async def transcript(
@@ -237,7 +237,7 @@ class RedisPrompts(PromptStore):
         """Return the entries of a task's transcript that follow a cursor, and the next cursor."""
         key = self._key("transcript", workspace, task_id)
         for start in (-_RECENT_BATCHES, 0) if cursor else (0,):
-            with reached():
+            with unavailable_on_error():
                 found = await cast("Any", self._redis.lrange(key, start, -1))
             batches = dict(_BATCHES.decode(zlib.decompress(raw)) for raw in found)
             if cursor in batches:
@@ -249,7 +249,7 @@ class RedisPrompts(PromptStore):
     @override
     async def forget(self, workspace: str) -> int:
         found: list[bytes] = []
-        with reached():
+        with unavailable_on_error():
             for kind in ("text", "calls", "transcript"):
                 pattern = self._key(kind, workspace, "*")
                 found += [key async for key in self._redis.scan_iter(match=pattern, count=_FORGET_BATCH)]
@@ -258,7 +258,7 @@ class RedisPrompts(PromptStore):
         return len(found)
 
     async def _text(self, workspace: str, sha: str, kind: type[T]) -> T | None:
-        with reached():
+        with unavailable_on_error():
             raw = await cast("Any", self._redis.get(self._key("text", workspace, sha)))
         return decoding.from_msgpack(zlib.decompress(raw), type=kind) if raw else None
 

@@ -73,7 +73,7 @@ _name = _field("name")
 
 
 def _named(prefix: str = "", *, field: str = "name") -> Rule:
-    """Return the rule of a node with one or several names, of which `_` is none."""
+    """Return the rule of a node with one or several names. `_` does not count as a name."""
 
     def labels(node: Node, marks: Sequence[Node]) -> Iterator[str]:
         names = map(_text, node.children_by_field_name(field))
@@ -83,7 +83,7 @@ def _named(prefix: str = "", *, field: str = "name") -> Rule:
 
 
 def _both(first: Rule, second: Rule) -> Rule:
-    """Return the rule of what is a type and a value."""
+    """Return the rule of a node that declares both a type and a value."""
 
     def labels(node: Node, marks: Sequence[Node]) -> Iterator[str]:
         yield from first(node, marks)

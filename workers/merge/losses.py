@@ -127,7 +127,7 @@ def _words(row: str) -> Words:
 
 
 def _without_comments(path: str, text: str) -> str:
-    """Return the text, line for line, without what is only a comment."""
+    """Return the text without its comments, keeping the line numbers."""
     if path.lower().endswith(_MARKUP):
         return _HTML_COMMENT.sub(lambda match: "\n" * match[0].count("\n"), text)
     if len(text) > MAX_LEXED_BYTES:

@@ -46,9 +46,9 @@ def drop_settled(content: bytes) -> bytes:
     )
 
 
-def aside_of(path: str, obstacle: str = "") -> str:
-    """Return the place for an agent's file that can't have its path. `obstacle` is a file above it."""
-    top = obstacle or path
+def aside_of(path: str, blocking_file: str = "") -> str:
+    """Return the place for an agent's file that can't have its path. `blocking_file` is a file above it."""
+    top = blocking_file or path
     return f"{top}{_ASIDE}{path.removeprefix(top)}"
 
 

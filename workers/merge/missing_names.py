@@ -13,7 +13,7 @@ from codeconvoy.workers.merge.sides import Sides
 _OWN = {"go": ("import_spec",), "java": ("import_declaration",)}
 """Nodes with the names that only their file knows. All others can be in another file of the package."""
 _OUTERMOST = re.compile(r"(?:(?:type|use|macro|namespace) )?([\w$]+)(?:#.*)?")
-"""The label of what is no member of something."""
+"""Matches the label of a top-level name."""
 _WORD = re.compile(r"[\w$]+")
 
 

@@ -17,7 +17,7 @@ def partial_merge(sides: Sides) -> PartialMerge:
     """git's merge of two sides, with the regions that it could not merge.
 
     Raises:
-        AgentError: it is no work for regions: deletions, binary files, too many or too large regions.
+        AgentError: regions don't suit it: deletions, binary files, too many or too large regions.
     """
     if sides.ours is None or sides.theirs is None:
         raise AgentError("one side deleted the file")

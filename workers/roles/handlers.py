@@ -48,11 +48,11 @@ class Handlers:
         fleet: WorkerFleet,
         agent_id: str,
         waiters: ChangeWaiters,
-        is_broker_away: Callable[[], bool] = lambda: False,
+        is_broker_down: Callable[[], bool] = lambda: False,
     ) -> None:
         """`agent_id` names the process in the logs: its role and instance."""
         self._fleet, self._agent_id = fleet, agent_id
-        self._waiters, self._is_broker_away = waiters, is_broker_away
+        self._waiters, self._is_broker_down = waiters, is_broker_down
         self._reader = fleet.bus.reader()
         self.workspaces = fleet.workspaces(self._reader)
         self.records = fleet.records(self._reader)
@@ -91,7 +91,7 @@ class Handlers:
             tracing=fleet.tracing,
             reader=self._reader,
             folders=fleet.settings.folders,
-            is_broker_away=self._is_broker_away,
+            is_broker_down=self._is_broker_down,
         )
 
     def _git_tasks(self, describe: Describe) -> Executor:

@@ -157,7 +157,7 @@ def as_utf_8(content: bytes) -> bytes:
 
 
 def is_binary(content: bytes, probe: int) -> bool:
-    """Return whether there is a NUL in the first bytes, as git looks for one, and it is no UTF-16 or
+    """Return whether there is a NUL in the first bytes, as git looks for one, and it is not UTF-16 or
     UTF-32."""
     if b"\0" not in content[:probe]:
         return False

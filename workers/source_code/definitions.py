@@ -92,7 +92,7 @@ def asks_for_blank(path: str, text: str) -> bool:
 
 
 def _names(path: str, content: bytes) -> _Names | None:
-    """Return the names of a file; None where it is not Python."""
+    """Return the names of a file; None if it is not Python."""
     if not path.endswith(SUFFIXES):
         return None
     try:

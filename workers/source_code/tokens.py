@@ -13,7 +13,7 @@ def estimate(*texts: str | bytes) -> int:
 
 
 def room(tokens: int) -> int:
-    """Return the bytes of a text that is estimated at no more than so many tokens."""
+    """Return the largest size of a text, in bytes, that is estimated at no more than `tokens`."""
     return tokens * BYTES_PER_TOKEN
 
 

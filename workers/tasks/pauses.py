@@ -12,7 +12,7 @@ from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.disk_space import NO_ROOM, find_full_disk, is_reserve_used_up
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.runtime.engine.handler import AWAY
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS
 
@@ -30,11 +30,11 @@ class Pauses:
         writer: ProposalWriter,
         redact: Redact,
         folders: Sequence[Path],
-        is_broker_away: Callable[[], bool],
+        is_broker_down: Callable[[], bool],
     ) -> None:
         """`folders` are those that the fleet writes to on this machine."""
         self._writer, self._folders = writer, folders
-        self._redact, self._is_broker_away = redact, is_broker_away
+        self._redact, self._is_broker_down = redact, is_broker_down
         self._due: dict[str, float] = {}
         """When each paused job needs its next report, on the loop's clock."""
 
@@ -53,7 +53,7 @@ class Pauses:
 
     async def is_paused(self, task: Task) -> bool:
         """Return whether a running task's clock is paused, since the task may be unable to finish."""
-        if self._is_broker_away():
+        if self._is_broker_down():
             return True
         if task.role not in SERVICE_ROLES and (full := find_full_disk(self._folders)):
             await self.report(task, full)
@@ -71,5 +71,5 @@ class Pauses:
         self._due[task.job_id] = now + min(pause.seconds, REPORT_SECONDS)
         try:
             await self._writer.report_pause(task, WorkPaused(reason=reason, seconds=seconds))
-        except AWAY:  # the next look reports it
+        except OUTAGE_ERRORS:  # the next look reports it
             self._due.pop(task.job_id, None)

@@ -53,7 +53,7 @@ from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
-from codeconvoy.workers.runtime.engine.handler import AWAY, Handler
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
@@ -114,10 +114,10 @@ class TaskHandler(Handler):
         tracing: Tracing = OFF,
         reader: Reader | None = None,
         folders: Sequence[Path] = (),
-        is_broker_away: Callable[[], bool] = lambda: False,
+        is_broker_down: Callable[[], bool] = lambda: False,
     ) -> None:
         """`reader` is closed with the handler. No agent starts while a disk of the `folders` is full."""
-        self._pauses = Pauses(writer, redact, folders, is_broker_away)
+        self._pauses = Pauses(writer, redact, folders, is_broker_down)
         self._executor, self._codec = executor, codec
         self._workspaces, self._records, self._writer = workspaces, records, writer
         self._redact, self._tracing, self._reader = redact, tracing, reader
@@ -155,7 +155,7 @@ class TaskHandler(Handler):
         except Paused as pause:
             await self._pauses.report(task, pause)
             raise
-        except AWAY as away:
+        except OUTAGE_ERRORS as away:
             await self._report_delay(task, self._redact(str(away)))
             raise
 
@@ -217,7 +217,7 @@ class TaskHandler(Handler):
         if tries + 1 == DELAYED_TRIES:
             try:
                 await self._writer.report_delay(task, reason[:MAX_CHARS])
-            except AWAY:  # the job can't be told now either: the next try reports it
+            except OUTAGE_ERRORS:  # the job can't be told now either: the next try reports it
                 return
         self._delays[delay] = tries + 1
 

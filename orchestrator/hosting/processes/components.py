@@ -178,7 +178,7 @@ class ComponentMaker:
         chain, pause = self._chain(agent_id), Pause()
 
         def handler() -> Handler:
-            handlers = Handlers(fleet, agent_id, self._waiters, lambda: health.is_broker_away)
+            handlers = Handlers(fleet, agent_id, self._waiters, lambda: health.is_broker_down)
             if declared is None:
                 return handlers.for_service(role, WorkspaceReport)
             return handlers.for_agent(declared, chain, pause)

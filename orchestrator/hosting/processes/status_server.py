@@ -63,7 +63,7 @@ def _progress_age(component: Component) -> float:
 
 
 def _is_healthy(component: Component) -> float:
-    return float(not any(health.obstacles() for health in component.healths.values()))
+    return float(not any(health.stall_reasons() for health in component.healths.values()))
 
 
 class _Handler(BaseHTTPRequestHandler):

@@ -26,7 +26,7 @@ class MemoryAttempts(Attempts):
         self._notes[at] = attempt
 
     @override
-    async def strike_out(self, done: Sequence[At]) -> None:
+    async def forget_starts(self, done: Sequence[At]) -> None:
         for at in done:
             self._notes.pop(at, None)
 

@@ -43,7 +43,7 @@ logger = logging.getLogger(__name__)
 
 
 class ForgeRefusal(BadInput):
-    """A forge has answered with a status of 4xx that is no rate limit."""
+    """A forge has answered with a status of 4xx that is not a rate limit."""
 
     def __init__(self, status: int, reason: str, remedy: str) -> None:
         super().__init__("pull_request", reason, remedy)

@@ -97,7 +97,7 @@ class ForgeHost:
 def find_host(
     url: str, environment: Mapping[str, str], host_name: HostName | None = None
 ) -> ForgeHost | None:
-    """Return the forge that a remote is on; None if its host is no known forge.
+    """Return the forge that a remote is on; None if its host is not a known forge.
 
     Args:
         url: the remote.
@@ -164,7 +164,7 @@ def _configured_hosts(environment: Mapping[str, str]) -> Iterator[ForgeHost]:
         yield host(ForgeKind.GITEA, gitea, ("GITEA_TOKEN",), environment.get("GITEA_INSTANCE_SSH_HOST", ""))
     if _token_source(environment, _GITLAB_TOKENS):  # without a token, the branch is only pushed
         gitlab = next(filter(None, (_setting(environment, name) for name in _GITLAB_HOSTS)), GITLAB)
-        ssh_host = environment.get("GITLAB_SSH_HOST") or "altssh.gitlab.com" * (gitlab == GITLAB)
+        ssh_host = environment.get("GITLAB_SSH_HOST") or ("altssh.gitlab.com" if gitlab == GITLAB else "")
         yield host(ForgeKind.GITLAB, gitlab.removesuffix("/api/v4"), _GITLAB_TOKENS, ssh_host)
     cloud_tokens: tuple[str, ...] = _CLOUD_TOKENS
     if (named := _setting(environment, "GH_HOST")) not in ("", GITHUB):

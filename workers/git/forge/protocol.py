@@ -140,7 +140,7 @@ class Forge(Protocol):
     async def create(
         self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
     ) -> PullRequest:
-        """Open a pull request. It is no draft if the repository can't have drafts."""
+        """Open a pull request. It is not a draft if the repository can't have drafts."""
         ...
 
     async def set_body(self, pull: PullRequest, body: str) -> None: ...

@@ -25,7 +25,7 @@ from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply, fingerprint
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 TTL_SECONDS = 3_600
 LEASE_SECONDS = 15.0
@@ -73,31 +73,31 @@ class RedisReplies(ReplyStore):
 
     @override
     async def get(self, prompt: str) -> Reply | None:
-        with reached():
+        with unavailable_on_error():
             raw = cast("bytes | None", await self._redis.get(self._key(prompt)))
         return decoding.from_msgpack(zlib.decompress(raw), type=Reply) if raw else None
 
     @override
     async def put(self, prompt: str, reply: Reply) -> None:
         packed = zlib.compress(msgspec.msgpack.encode(reply), 1)  # events repeat themselves
-        with reached():
+        with unavailable_on_error():
             await self._redis.set(self._key(prompt), packed, ex=self._ttl)
 
     @override
     async def hold(self, prompt: str, holder: str) -> bool:
-        with reached():
+        with unavailable_on_error():
             return bool(
                 await self._redis.set(self._hold(prompt), holder, nx=True, px=int(1000 * LEASE_SECONDS))
             )
 
     @override
     async def renew(self, prompt: str, holder: str) -> None:
-        with reached():
+        with unavailable_on_error():
             await self._renew(keys=[self._hold(prompt)], args=[holder, int(1000 * LEASE_SECONDS)])
 
     @override
     async def let_go(self, prompt: str, holder: str) -> None:
-        with reached():
+        with unavailable_on_error():
             await self._let_go(keys=[self._hold(prompt)], args=[holder])
 
     def _key(self, prompt: str) -> str:

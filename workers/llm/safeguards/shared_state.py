@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 S = TypeVar("S", bound=msgspec.Struct)
 R = TypeVar("R")
@@ -114,19 +114,19 @@ class RedisCells(Cells[S]):
 
     async def _try(self, key: str, change: "Change[S, R]") -> tuple[bool, R]:
         """Try a change once. The first result is False after a concurrent write."""
-        with reached():
+        with unavailable_on_error():
             raw, seconds, micros, *run = await self._read(keys=[key])
         before = self._decoded(raw, *run)
         after, answer = change(before, int(seconds) + int(micros) / 1e6)
         if after == before:
             return True, answer
         args: list[Any] = [raw or b"", b"".join((*run, msgspec.msgpack.encode(after))), self._keep]
-        with reached():
+        with unavailable_on_error():
             return bool(await self._set(keys=[key], args=args)), answer
 
     @override
     async def look(self, name: str) -> S | None:
-        with reached():
+        with unavailable_on_error():
             raw, _, _, *run = await self._read(keys=[self._key(name)])
         return self._decoded(raw, *run)
 

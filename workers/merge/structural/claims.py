@@ -55,7 +55,7 @@ def check_claims(syntax: Syntax | None, base: Sequence[Item], slots: Sequence[Sl
         for side in (OURS, THEIRS)
     )
     doubled = sorted(claim for claim in ours.keys() & theirs.keys() if ours[claim] is not theirs[claim])
-    # A claim that the base has already is not exclusive. But constants of many series stand in one list.
+    # A claim that the base has already is not exclusive. But constants of many series share one list.
     shared = {claim for item in base for claim in _claims(syntax, item)} if doubled else set()
     for claim in doubled:
         left, right = ours[claim].item, theirs[claim].theirs

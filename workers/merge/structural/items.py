@@ -35,7 +35,7 @@ class ItemKind(Enum):
     ELEMENT = auto()
     POSITIONAL = auto()
     PART = auto()
-    """A child of a node that is no list, such as the condition of an `if`."""
+    """A child of a node that is not a list, such as the condition of an `if`."""
 
 
 @dataclass(eq=False)

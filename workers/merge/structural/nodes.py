@@ -54,7 +54,7 @@ _GROUPS = {
 }
 """Nodes that are absent where they would have only one child, and the kind of that child."""
 _SHORT_LINES = 5
-"""A node of up to so many lines loses a new layout if the other side changes its code."""
+"""A node of up to this many lines loses a new layout if the other side changes its code."""
 
 
 class TreeMerge:

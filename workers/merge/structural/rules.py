@@ -143,7 +143,7 @@ def _check_positions(base: Sequence[Item], ours: Matching, theirs: Matching) -> 
     )
     if left and right and left != right:
         raise Unmergeable("both sides add or remove positional values, so their order would be a guess")
-    # In `"-a", "1"` and `"-b", "1"`, the common element is no repetition.
+    # In `"-a", "1"` and `"-b", "1"`, the common element is not a repetition.
     first, second = (
         {item.compact for item in side.added if item.kind is ItemKind.ELEMENT} for side in (ours, theirs)
     )

@@ -1,7 +1,7 @@
 """Records of the dead-letters topic, and the marks by which operators skip a record.
 
-The value is the raw bytes, the key as it was. Headers say where they came from and why, in plain
-text for any tool, and once more as an Avro record for ours.
+Key and value are the original bytes. Headers hold the origin and the reason, in plain
+text for any tool, and again as an Avro record for codeconvoy.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -12,14 +12,14 @@ from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Record, Topic
 
 HEADER = "dead-letter"
 SKIP = "skip"
-"""Header of a mark that lets every replica go on behind a record that it can't read."""
+"""Header of a mark that lets every replica skip a record that it can't read."""
 SCAN_BATCH = 1_000
 
 
 def dead_letter(
     codec: Codec, topic: str, record: Record, reason: str, detail: str, attempts: int, service: str, now: int
 ) -> Outgoing:
-    """Return the dead letter of a record. `detail` is cut to 2,000 characters, and may hold what is none."""
+    """Return the dead letter of a record. `detail` is cut to 2,000 characters, and may hold surrogates."""
     letter = DeadLetter(
         topic=record.topic,
         partition=record.partition,
@@ -48,7 +48,7 @@ def skip_mark(dead_letters: str, topic: str, partition: int, offset: int) -> Out
 
 
 class SkipMarks:
-    """The records that operators have skipped. Each look reads only what was written since the last one."""
+    """The records that operators have skipped. Each call reads only the marks that are new."""
 
     def __init__(self, bus: Bus, dead_letters: str) -> None:
         self._bus, self._dead_letters = bus, dead_letters

@@ -33,7 +33,7 @@ def check_limits(outputs: Sequence[Outgoing], offsets: Mapping[TopicPartition, C
         ValueError: metadata is not plain ASCII (a client would refuse or cut it).
     """
     for output in outputs:
-        # A dead letter holds a foreign record as it was, and the oversized is what it must be able to hold.
+        # A dead letter holds a foreign record unchanged, even an oversized one.
         is_letter = HEADER in output.headers
         if len(output.value) > MAX_LARGE_RECORD_BYTES and not is_letter:
             raise TooLarge(

@@ -62,7 +62,7 @@ class Committed:
 class RebalanceListener(Protocol):
     """The callbacks for a consumer's partitions. They are called in order, while it polls or closes.
 
-    The bus waits for each of these before it goes on, so that `revoked` can still commit.
+    The bus waits for each of these before it continues, so that `revoked` can still commit.
     """
 
     async def assigned(
@@ -88,12 +88,12 @@ class Consumer(Protocol):
     """How often a broker was lost. One that was killed may have lost what it had acknowledged."""
 
     @property
-    def is_broker_away(self) -> bool:
-        """Whether no broker answered when one was last asked."""
+    def is_broker_down(self) -> bool:
+        """Whether no broker answered at the last check."""
         return False
 
     async def poll(self, max_records: int, timeout: float) -> Sequence[Record]:
-        """Return the next records, at most so many, waiting at most `timeout` seconds for the first.
+        """Return up to `max_records` records, waiting at most `timeout` seconds for the first.
         Rebalances happen in here.
 
         Raises:
@@ -126,7 +126,7 @@ class Consumer(Protocol):
         ...
 
     async def seek(self, partition: TopicPartition, offset: int) -> None:
-        """Read on from this offset."""
+        """Continue reading from this offset."""
         ...
 
     async def pause(self, partitions: Sequence[TopicPartition]) -> None:
@@ -147,8 +147,8 @@ class Producer(Protocol):
     async def write(self, outputs: Sequence[Outgoing]) -> None:
         """Write records, those of a partition in their order. When this returns all of them are on the log.
 
-        If it raises, some may be there and others not. They can be written again: each has an id that
-        follows from what it is about, and readers drop repeated ones.
+        If it raises, some may be there and others not. They can be written again: each has a
+        deterministic id, and readers drop duplicates.
 
         Raises:
             Unavailable: one was not acknowledged in time.
@@ -158,7 +158,7 @@ class Producer(Protocol):
         ...
 
     async def close(self) -> None:
-        """Give up the producer, once what it has begun to write is acknowledged or given up."""
+        """Close the producer, once its pending writes are acknowledged or have failed."""
         ...
 
 
@@ -176,7 +176,7 @@ class Reader(Protocol):
     async def read(
         self, partition: TopicPartition, offset: int, max_records: int, timeout: float
     ) -> Sequence[Record]:
-        """Records from `offset` on, in order, at most so many; empty if `timeout` seconds brought none."""
+        """Return up to `max_records` records from `offset` on; empty if none arrives in `timeout` seconds."""
         ...
 
     async def position(self, partition: TopicPartition) -> int:

@@ -1,7 +1,7 @@
 """Decodes the records of a log, each under its own key.
 
-A log's records are folded under their keys. One that is about another workspace, file or job than its key
-says would be folded into a stranger's state: it is as unreadable as garbage.
+A log's records are folded under their keys. A record whose value names a different workspace, file or job
+than its key would be folded into the wrong state, so it is treated as undecodable.
 """
 
 from collections.abc import Iterable, Iterator

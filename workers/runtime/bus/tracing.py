@@ -1,8 +1,8 @@
 """Trace context in the headers of records (W3C), and the spans of a process.
 
-The W3C trace context travels with every record: what is written because of a record belongs to the
-record's trace. Where work takes time (a task, a model call, a merge, a write) a span is told, and what
-comes of the work hangs below it. Without a tracer nothing is told, and contexts only pass through.
+The W3C trace context travels with every record: the outputs of a record belong to its trace. Work that
+takes time (a task, a model call, a merge, a write) gets a span, which is the parent of its outputs. Without
+a tracer nothing is recorded, and contexts only pass through.
 
 Spans name jobs, tasks and paths. What is in files, prompts and replies stays out of them, and so do the
 texts of errors, which may quote it.
@@ -45,8 +45,7 @@ _NOTHING = nullcontext(INVALID_SPAN)
 
 
 def context_in(headers: Headers) -> Headers:
-    """Return the trace context among the headers of a record; empty where there is none, or a malformed
-    one."""
+    """Return the trace context in the headers of a record; empty if it is missing or malformed."""
     return _written(_read(headers)) if TRACEPARENT in headers else _NOWHERE
 
 
@@ -79,7 +78,7 @@ def _read(headers: Headers) -> Context:
 
 
 def _written(context: Context | None) -> Headers:
-    """Return a context as headers; empty where it is of no trace. None: the current one."""
+    """Return a context as headers; empty if it has no trace. None means the current context."""
     written: dict[str, str] = {}
     _W3C.inject(written, context)
     return {name: value.encode() for name, value in written.items()}
@@ -113,7 +112,7 @@ class Tracing:
         """Open a span below the one in these headers, or the first one of a new trace."""
         if self._tracer is None:
             return _NOTHING
-        return _told(self._tracer, name, _read(headers), kind, attributes)
+        return _span(self._tracer, name, _read(headers), kind, attributes)
 
     def span(
         self,
@@ -126,10 +125,10 @@ class Tracing:
         current span nothing is recorded, so a fold that is repeated without outputs records nothing twice."""
         if self._tracer is None or not get_current_span().get_span_context().is_valid:
             return _NOTHING
-        return _told(self._tracer, name, None, kind, attributes, error_of=error_of)
+        return _span(self._tracer, name, None, kind, attributes, error_of=error_of)
 
     def event(self, name: str, attributes: Attributes) -> None:
-        """Something that has happened in the current span."""
+        """Add an event to the current span."""
         if self._tracer is not None:
             get_current_span().add_event(name, attributes)
 
@@ -142,12 +141,12 @@ class Tracing:
             _fail(get_current_span(), error)
 
     def stamped(self, outputs: Sequence[Outgoing], cause: Headers = _NOWHERE) -> Sequence[Outgoing]:
-        """Return the outputs with the context of the current span. Where there is none: with that of `cause`,
-        the headers of the record because of which they are written."""
+        """Return the outputs with the context of the current span, or else with that of `cause`: the headers
+        of the record that caused them."""
         current = _written(None) if self._tracer is not None else _NOWHERE
         return carried(outputs, current or context_in(cause))
 
-    # What the engines tell
+    # The spans of the engines
 
     def task(self, record: Record, group: str, deliveries: int) -> AbstractContextManager[Span]:
         """Open the span of one try of a task. `describe` names the task once its record has been read."""
@@ -201,7 +200,7 @@ OFF = Tracing()
 
 
 @contextmanager
-def _told(
+def _span(
     tracer: Tracer,
     name: str,
     parent: Context | None,
@@ -209,7 +208,7 @@ def _told(
     attributes: Attributes,
     error_of: Callable[[BaseException], str] = _name_of,
 ) -> Iterator[Span]:
-    """Open a span that is the current one inside. An error marks it by its kind, not by its text."""
+    """Open a span and make it current. An error is recorded by its kind, never by its text."""
     span = tracer.start_span(name, parent, kind, attributes)
     with use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
         try:

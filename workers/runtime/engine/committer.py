@@ -74,11 +74,11 @@ class Committer:
                 self._is_refused = True
                 for number in moved:
                     self.touch(number)
-            await self.strike_out(ended)
+            await self.forget_starts(ended)
 
-    async def strike_out(self, ended: Sequence[At]) -> None:
-        """Forget the starts of these. If that can't be done, they run apart once for nothing."""
+    async def forget_starts(self, ended: Sequence[At]) -> None:
+        """Forget the starts of these tasks. If that fails, they may needlessly run alone once."""
         try:
-            await self._attempts.strike_out(ended)
+            await self._attempts.forget_starts(ended)
         except Unavailable as unavailable:
             logger.warning("failed to clear the start marks of %s tasks: %s", len(ended), unavailable)

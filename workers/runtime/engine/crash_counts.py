@@ -1,12 +1,12 @@
 """Counts in Redis how often a task was started, to find tasks that kill their process.
 
-A start is noted before the work begins and struck out when its outcome is committed, so a note that
-is found at the next start was left by a process that died. One death in company says little: the
-task goes on among others. After the second it is a suspect: it runs while nothing else does, and a
-death that it dies alone counts against it.
+A start is recorded before the work begins, and deleted when its outcome is committed. So a start that is
+still recorded at the next attempt was left by a process that crashed. One crash with several tasks in flight
+proves little, and the task is retried as usual. After the second it is a suspect and runs alone, so that
+a further crash can be blamed on it.
 
-A process that lives, but was put out of its group, leaves its notes behind as a dead one does. Notes
-are a safety net, not a truth: when Redis is lost, a killer is found that much later.
+A live process that was expelled from its group leaves its starts behind too. The counts are only a safety
+net: if Redis loses them, a task that kills its process is found a few crashes later.
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,12 +16,12 @@ from typing import Protocol
 from redis.asyncio import Redis
 from typing_extensions import override
 
-from codeconvoy.workers.runtime.store.scripts import reached, run_script
+from codeconvoy.workers.runtime.store.scripts import run_script, unavailable_on_error
 
 KEEP_SECONDS = 86_400
-"""How long notes of a partition stay after the last one."""
-COMPANY = 2
-"""Deaths among others after which a task is a suspect."""
+"""How long the starts of a partition are kept after the latest one."""
+SUSPECT_CRASHES = 2
+"""Crashes with other tasks in flight after which a task is a suspect."""
 
 _BEGIN = """
 local found = {}
@@ -41,7 +41,7 @@ At = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """How a task was begun, and what is held against it."""
+    """How a task was started, and the crashes during its earlier attempts."""
 
     crashes: int = 0
     """Processes that died while it was in flight among others."""
@@ -53,7 +53,7 @@ class Attempt:
     @property
     def is_suspect(self) -> bool:
         """Whether the task may start only while no other is in flight."""
-        return self.crashes >= COMPANY or self.deaths > 0
+        return self.crashes >= SUSPECT_CRASHES or self.deaths > 0
 
     def after_crash(self) -> "Attempt":
         """Return the attempt after the death of the process that had started it."""
@@ -73,20 +73,20 @@ class Attempts(Protocol):
     """The store of the starts of tasks. Every call may raise Unavailable."""
 
     async def begin(self, starts: Sequence[At]) -> Mapping[At, Attempt]:
-        """Note first starts. Where one is noted already nothing is written, and that one is answered."""
+        """Record first starts. Starts that are already recorded are left unchanged, and returned."""
         ...
 
     async def note(self, at: At, attempt: Attempt) -> None:
-        """Write over an earlier note."""
+        """Overwrite a recorded start."""
         ...
 
-    async def strike_out(self, done: Sequence[At]) -> None:
+    async def forget_starts(self, done: Sequence[At]) -> None:
         """Forget the starts of tasks that are done, or were ended on purpose."""
         ...
 
 
 class RedisAttempts(Attempts):
-    """Starts in Redis, a hash a partition."""
+    """Stores starts in Redis, in one hash for each partition."""
 
     def __init__(self, redis: Redis, prefix: str, group: str) -> None:
         self._redis, self._stem = redis, f"{prefix}:attempts:{group}"
@@ -100,24 +100,23 @@ class RedisAttempts(Attempts):
             (self._key(partition), [KEEP_SECONDS, _encode(UNSUSPECTED), *offsets])
             for partition, offsets in by_partition.items()
         ]
+        answers = await run_script(self._redis, self._begin, calls)
         attempts = {}
-        for partition, answer in zip(
-            by_partition, await run_script(self._redis, self._begin, calls), strict=True
-        ):
+        for partition, answer in zip(by_partition, answers, strict=True):
             for offset, note in zip(answer[::2], answer[1::2], strict=True):
                 attempts[partition, int(offset)] = _decode(note)
         return attempts
 
     @override
     async def note(self, at: At, attempt: Attempt) -> None:
-        with reached():
+        with unavailable_on_error():
             await self._redis.hset(self._key(at[0]), str(at[1]), _encode(attempt))
 
     @override
-    async def strike_out(self, done: Sequence[At]) -> None:
+    async def forget_starts(self, done: Sequence[At]) -> None:
         if not done:
             return
-        with reached():
+        with unavailable_on_error():
             async with self._redis.pipeline(transaction=False) as pipeline:
                 for partition, offsets in _by_partition(done).items():
                     pipeline.hdel(self._key(partition), *map(str, offsets))

@@ -54,7 +54,7 @@ class Offsets:
         self.dropped.add(offset)
 
     def read_again(self, offset: int) -> None:
-        """This offset was skipped, and reading goes on behind it."""
+        """Note that this offset was skipped, and that reading resumes after it."""
         self.finish([offset])
         self.read_to = offset + 1
 
@@ -85,7 +85,7 @@ class Offsets:
 
 
 def encode(base: int, done: Collection[int]) -> str:
-    """Return the metadata that names these done offsets above the base; empty where there are none."""
+    """Return the metadata that names these done offsets above the base; empty if there are none."""
     bits = [offset - base for offset in done if offset - base < MAX_SPAN]
     if not bits:
         return ""

@@ -15,7 +15,7 @@ Changes = Mapping[int, Mapping[str, tuple[S | None, S]]]
 
 
 class Observer(Protocol[Followed]):
-    """Follows the states of a fold engine. Must not raise: what it is given is stored already."""
+    """Follows the states of a fold engine. Must not raise: the states are already stored."""
 
     async def stored(self, changes: Changes[Followed]) -> None:
         """Take states that are in the store now. Each change is given once at most: none that is folded in
@@ -73,12 +73,12 @@ class FoldConsumer(Protocol[S]):
         ...
 
     def due(self, key: str, state: S, now: int) -> Sequence[Outgoing]:
-        """Facts about waits that have run out. They change nothing until they are folded."""
+        """Return facts about expired waits. They change nothing until they are folded."""
         ...
 
 
 def not_loaded(wanted: Mapping[str, Wanted[S]]) -> Sequence[str]:
-    """Return the keys without a state in memory: what a consumer reads that loads its states whole."""
+    """Return the keys without a state in memory, for a consumer that loads its states whole."""
     return [key for key, request in wanted.items() if request.state is None]
 
 
@@ -89,9 +89,9 @@ class FoldLimits:
     batch: int = 2_000
     poll_seconds: float = 0.5
     rest: float = 3.0
-    """Pause after a batch, in units of the time that it took: what comes meanwhile goes together."""
+    """Pause after a batch, in units of the time that it took: new records form one batch."""
     beat_seconds: float = 0.03
-    """No pause is longer than until so long after the beginning of the batch."""
+    """A pause ends at most this long after the start of the batch."""
     states: int = 50_000
     """States kept in memory between two batches: more than the files of a large repository."""
     state_bytes: int = 2**28
@@ -99,7 +99,7 @@ class FoldLimits:
     observed_at_once: int = 100
     """Waiting states that the observer is given in one tick after an assignment."""
     resend_seconds: float = 60.0
-    """Outputs of so long before are written again if a broker may have lost them."""
+    """Outputs up to this age are written again if a broker may have lost them."""
     report_again_seconds: float = 30.0
     """Write the fact about an expired wait again if it has not come back after this time."""
     tick_seconds: float = 1.0

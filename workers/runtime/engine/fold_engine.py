@@ -299,7 +299,7 @@ class FoldEngine(Generic[S]):
             batch.again += partition.recent.outputs(stored, self._now())
 
     async def _try_skip(self, consumer: Consumer, batches: dict[int, Batch[S]]) -> None:
-        """Go on behind a record that an operator has skipped for all replicas, on the log."""
+        """Resume after a record that an operator has skipped for all replicas, by a mark on the log."""
         for at, offset in (await self._stops.skipped()).items():
             partition = self._partitions[at.partition]
             partition.stopped_at = None

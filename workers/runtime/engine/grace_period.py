@@ -1,4 +1,4 @@
-"""Lets the running tasks of a pool engine finish after the engine was told to stop."""
+"""Lets the running tasks of a pool engine finish after a request to stop."""
 
 import asyncio
 import logging

@@ -8,7 +8,7 @@ from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 
 GRACE_SECONDS = 5
-AWAY = (Unavailable, BusError)
+OUTAGE_ERRORS = (Unavailable, BusError)
 """The errors of a handler if a service that every task needs is unavailable. The task is not at fault."""
 
 
@@ -22,7 +22,7 @@ class Handler(Protocol):
         Raises:
             Undecodable: the record can't be read.
             Refused: the broker will never take a record that the task has to write: it is given up.
-            Unavailable, BusError: something that the task needs is away: it is tried again later,
+            Unavailable, BusError: a service that the task needs is down: it is retried later,
                 without using up an attempt.
         """
         ...
@@ -67,12 +67,12 @@ class PoolLimits:
     grace_seconds: float = GRACE_SECONDS
     """How long leased tasks may take to end after the engine was asked to stop."""
     pause_seconds: float = 0.0
-    """How long they may then take to come to a point at which cancelling them wastes nothing."""
+    """How long they may then take to reach a point at which cancelling them wastes nothing."""
     settle_seconds: float = 0.25
     """How long a revocation waits for tasks in flight before it leases them: quick ones need none."""
     renew_seconds: float = 0.5
     """The interval between two renewals of a lease, and between two reads of it."""
     lease_seconds: float = 15.0
-    """A lease that is not renewed for so long expires."""
+    """A lease that is not renewed for this long expires."""
     slow_seconds: float = 5.0
     """About the time of a rebalance. Partitions move to a free worker only if tasks take longer."""

@@ -43,11 +43,11 @@ class HeldLeases:
         leases: Leases,
         instance: str,
         limits: PoolLimits,
-        strike_out: Callable[[Sequence[At]], Awaitable[None]],
+        forget_starts: Callable[[Sequence[At]], Awaitable[None]],
     ) -> None:
-        """`strike_out` forgets the starts of tasks, so that the new owner does not count them as crashes."""
+        """`forget_starts` is called for ended tasks, so that the new owner does not count them as crashes."""
         self.owner = f"{instance}/{uuid.uuid4().hex[:12]}"
-        self._leases, self._limits, self._strike_out = leases, limits, strike_out
+        self._leases, self._limits, self._forget_starts = leases, limits, forget_starts
         self._claims: list[_Claim] = []
         self._count = 0
         self._changed = asyncio.Event()
@@ -112,7 +112,7 @@ class HeldLeases:
 
     async def _release_ended(self, claim: _Claim) -> None:
         if ended := {key: delivery for key, (delivery, task) in claim.tasks.items() if task.done()}:
-            await self._strike_out([delivery.at for delivery in ended.values() if delivery.is_leased])
+            await self._forget_starts([delivery.at for delivery in ended.values() if delivery.is_leased])
             await self._leases.release(claim.partition, claim.holder, list(ended))
             for key in ended:
                 del claim.tasks[key]

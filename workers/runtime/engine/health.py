@@ -28,7 +28,7 @@ class Health:
     turned_at: float = field(init=False)
     progressed_at: float = field(init=False)
     behind: bool = False
-    is_broker_away: bool = False
+    is_broker_down: bool = False
     stopped: dict[TopicPartition, str] = field(default_factory=dict)
     failure: str = ""
     """Why the engine does not run, until it is started again."""
@@ -71,9 +71,9 @@ class Health:
     def problems(self) -> tuple[str, ...]:
         """Return why the engine is not healthy; empty if it is."""
         stopped = (f"{at.topic}/{at.partition} is stopped: {why}" for at, why in self.stopped.items())
-        return (*stopped, *self.obstacles())
+        return (*stopped, *self.stall_reasons())
 
-    def obstacles(self) -> tuple[str, ...]:
+    def stall_reasons(self) -> tuple[str, ...]:
         """Return why the engine as a whole makes no progress. While one partition is stopped, the others go
         on."""
         if self.failure:

@@ -53,7 +53,7 @@ class Delivery:
     outputs: Sequence[Outgoing] | None = None
     """The outputs of the task, while they are still to be written."""
     is_leased: bool = False
-    """The task goes on after its partition has moved."""
+    """The task keeps running after its partition has moved."""
 
     @property
     def at(self) -> tuple[int, int]:
@@ -186,7 +186,7 @@ class Lanes:
             self._queue(lane)
 
     def give_back(self, lane: Lane) -> None:
-        """Free a lane that was chosen, and whose task does not begin."""
+        """Free a lane that was chosen, but whose task does not begin."""
         self._release(lane)
         self._queue(lane)
 
@@ -206,7 +206,7 @@ class Lanes:
         self._put_back(lane, delivery)
 
     def unblock(self, now: float) -> None:
-        """Let the keys go on whose time has come."""
+        """Unblock the keys whose retry is due."""
         while self._blocked and self._blocked[0][0] <= now:
             until, _, lane = heapq.heappop(self._blocked)
             if lane.blocked_until == until:
@@ -229,11 +229,11 @@ class Lanes:
 
     @property
     def unblocks_at(self) -> float | None:
-        """When the next key goes on."""
+        """When the next retry is due."""
         return self._blocked[0][0] if self._blocked else None
 
     def clear(self, partitions: Collection[int]) -> list[Delivery]:
-        """Forget, and return, the waiting tasks of these partitions. What runs stays."""
+        """Remove and return the waiting tasks of these partitions. Running tasks stay."""
         return self._clear(partitions, lambda delivery: False)
 
     def clear_above(self, partition: int, offset: int) -> list[Delivery]:

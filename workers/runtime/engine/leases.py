@@ -1,7 +1,7 @@
 """Stores which keys of a partition still have a task running in a worker that no longer owns the partition.
 
 A lease has no expiry time in the store. Its holder counts it up, and the partition's owner ends it if the
-count stands still. So no clocks are compared, and neither an outage of Redis nor the loss of its data ends a
+count is unchanged. So no clocks are compared, and neither an outage of Redis nor the loss of its data ends a
 lease: a missing lease is written again, and only an explicit mark frees its key.
 """
 
@@ -12,7 +12,7 @@ from redis.asyncio import Redis
 from typing_extensions import override
 
 from codeconvoy.workers.runtime.bus.limits import key_bytes, key_text
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 KEEP_SECONDS = 86_400
 """How long the leases of a partition stay after the last write."""
@@ -44,7 +44,7 @@ class Leases(Protocol):
         ...
 
     async def renew(self, partition: int, holder: str, keys: Collection[str]) -> Collection[str]:
-        """Count leases up. Return the keys that the holder has lost."""
+        """Increment the renewal counts of leases. Return the keys that the holder has lost."""
         ...
 
     async def release(self, partition: int, holder: str, keys: Collection[str]) -> None:
@@ -103,7 +103,7 @@ class RedisLeases(Leases):
 
     @override
     async def read(self, partition: int, keys: Collection[str]) -> Mapping[str, Lease]:
-        with reached():
+        with unavailable_on_error():
             values = await self._redis.hmget(self._hash(partition), _fields(keys))
         return {key: _decode(raw) for key, raw in zip(keys, values, strict=True) if isinstance(raw, bytes)}
 
@@ -122,7 +122,7 @@ class RedisLeases(Leases):
         await self._run(_UPDATE, partition, holder, "release", *_fields(keys))
 
     async def _run(self, script: str, partition: int, *arguments: str | bytes) -> Any:
-        with reached():
+        with unavailable_on_error():
             return await self._scripts[script](keys=[self._hash(partition)], args=[KEEP_SECONDS, *arguments])
 
     def _hash(self, partition: int) -> str:

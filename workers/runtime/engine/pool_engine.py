@@ -5,7 +5,7 @@ side by side:
 
     1. poll: records go to the lane of their key             ┐ the loop
     2. start: each lane that is free takes its next task     ┘
-    3. a task ends: its outputs are written and acknowledged, then its lane goes on (see `pool_tasks`)
+    3. a task ends: its outputs are written and acknowledged, then its lane continues (see `pool_tasks`)
     4. the offsets of finished tasks are committed, once a beat (see `committer`)
 
 Tasks that finish out of order are in the commit's metadata (see `done_offsets`), so a crash repeats only the
@@ -36,7 +36,7 @@ from codeconvoy.workers.runtime.engine.committer import Committer
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.crash_counts import Attempts
 from codeconvoy.workers.runtime.engine.grace_period import GracePeriod
-from codeconvoy.workers.runtime.engine.handler import AWAY, Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler, PoolLimits
 from codeconvoy.workers.runtime.engine.handovers import AwaitedLeases, HeldLeases
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
 from codeconvoy.workers.runtime.engine.leases import Leases
@@ -88,7 +88,7 @@ class PoolEngine:
             produce=self._produce,
             on_end=self._use_free_slot,
         ).starter
-        self._held = HeldLeases(leases, context.instance, limits, self._committer.strike_out)
+        self._held = HeldLeases(leases, context.instance, limits, self._committer.forget_starts)
         self._awaited = AwaitedLeases(leases, self._held.owner, limits, self._assigned, self._start_freed)
         self._rebalances = PoolRebalances(
             context=context,
@@ -142,7 +142,7 @@ class PoolEngine:
 
     def _join(self) -> None:
         context = self._context
-        # Agents work on while the broker is away, and their results are kept.
+        # Agents keep working while the broker is down, and their results are kept.
         self._consumer = context.bus.consumer(
             context.group, [self._topic], self._rebalances, context.instance, outlasts_outages=True
         )
@@ -185,10 +185,10 @@ class PoolEngine:
             await asyncio.sleep(self._limits.lease_seconds)
             try:
                 await self._context.bus.partition_counts([self._topic])
-            except AWAY:
-                self._context.health.is_broker_away = True
+            except OUTAGE_ERRORS:
+                self._context.health.is_broker_down = True
             else:
-                self._context.health.is_broker_away = False
+                self._context.health.is_broker_down = False
 
     def _run_beside(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
         """Run endless work until the stack unwinds. If it fails, the next turn raises its error."""
@@ -224,7 +224,7 @@ class PoolEngine:
             self._check_helpers()
             records = await consumer.poll(self._limits.batch, self._poll_timeout(clock()))
             self._note_poll(clock())
-            self._context.health.is_broker_away = consumer.is_broker_away
+            self._context.health.is_broker_down = consumer.is_broker_down
             self._take_in(records)
             self._lanes.unblock(clock())
             self._start()
@@ -315,7 +315,7 @@ class PoolEngine:
         self._context.health.turned(progressed=progressed or is_at_work, behind=len(lanes) > 0)
 
     async def _try_skips(self, consumer: Consumer) -> None:
-        """Go on behind records that an operator has skipped."""
+        """Resume after records that an operator has skipped."""
         for at, offset in (await self._stops.skipped()).items():
             assignment = self._assigned[at.partition]
             assignment.stopped_at = None

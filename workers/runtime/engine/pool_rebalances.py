@@ -1,6 +1,6 @@
 """Takes partitions for a pool engine, and gives them up.
 
-If a partition moves, its running tasks go on under leases (see `handovers`). A task that gets none is
+If a partition moves, its running tasks continue under leases (see `handovers`). A task that gets none is
 cancelled, and the partition's new owner does it.
 """
 
@@ -129,9 +129,9 @@ class PoolRebalances(RebalanceListener):
                 task.cancel()
         if running:
             await asyncio.wait(running, timeout=seconds)
-            # This process lives, so these tasks are no suspects. (The note of a new owner may go with them;
-            # then a task that kills is found one death later.)
-            await self._committer.strike_out(cancelled)
+            # This process is alive, so these tasks are not suspects. (A new owner's start may be deleted
+            # too; then a task that kills its process is found one crash later.)
+            await self._committer.forget_starts(cancelled)
         await self._starter.take_back(waiting)
 
     def _unleased(self, partitions: Sequence[int]) -> list[Lane]:

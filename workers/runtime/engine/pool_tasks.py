@@ -14,7 +14,7 @@ from codeconvoy.workers.runtime.bus.tracing import carried, context_in
 from codeconvoy.workers.runtime.engine.committer import Committer
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.crash_counts import Attempt, Attempts
-from codeconvoy.workers.runtime.engine.handler import AWAY, Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler, PoolLimits
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lane, Lanes
 from codeconvoy.workers.runtime.engine.starter import Starter
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
@@ -76,12 +76,12 @@ class PoolTasks:
                 delivery.outputs = await self._run_traced(delivery)
                 await self._note_end(delivery)
             await self._write(delivery, delivery.outputs)
-        except AWAY as unavailable:
+        except OUTAGE_ERRORS as unavailable:
             await self._note_end(delivery)
             self._try_later(lane, unavailable)
         except Undecodable as undecodable:
             dropped = self._stop_partition(delivery, undecodable)
-            await self._committer.strike_out([delivery.at])
+            await self._committer.forget_starts([delivery.at])
             await self.starter.take_back(dropped)
         finally:
             self._lanes.ended(lane, task)
@@ -105,7 +105,7 @@ class PoolTasks:
             check_limits(outputs, None)
         except Refused as refused:  # done again, it would be refused again, and might be paid for again
             return self._give_up(delivery, "refused", str(refused))
-        except AWAY:
+        except OUTAGE_ERRORS:
             raise
         except Undecodable as undecodable:
             if not undecodable.is_garbage:
@@ -123,7 +123,7 @@ class PoolTasks:
         return outputs
 
     async def _note_end(self, delivery: Delivery) -> None:
-        """Note that a suspect no longer runs alone, so that a later death is not held against it."""
+        """Note that a suspect no longer runs alone, so that a later crash is not blamed on it."""
         if delivery.attempt.is_suspect:
             try:
                 await self._attempts.note(delivery.at, delivery.attempt)

@@ -29,7 +29,7 @@ class RecentOutputs:
     """The recent outputs of one partition."""
 
     def __init__(self, seconds: float) -> None:
-        """Keeps them so long; 0: not at all."""
+        """Keep outputs for `seconds`; 0 keeps none."""
         self._milliseconds = int(1000 * seconds)
         self._kept: deque[tuple[int, int, int]] = deque()
         """Number, time and size of each batch that is stored."""

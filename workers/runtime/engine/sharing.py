@@ -1,8 +1,8 @@
 """Lets a free worker get the tasks that wait on a busy one's partitions.
 
 A full worker leaves its consumer group until it has a free slot again. Kafka then gives its partitions to the
-workers that remain, and its running tasks go on under leases, as in any rebalance. That takes seconds, so it
-is done only among slow tasks, and only if one worker has a free slot while another has a task waiting.
+workers that remain, and its running tasks continue under leases, as in any rebalance. That takes seconds, so
+it is done only among slow tasks, and only if one worker has a free slot while another has a task waiting.
 
 Kafka's share groups would hand out single records, but in no order of keys, and librdkafka 2.16 can't renew
 the lock of a record whose task takes an hour.
@@ -21,7 +21,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.runtime.engine.handler import PoolLimits
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 VALID_SECONDS = 6
 """How long a reported load counts. An idle worker renews it after `PoolLimits.idle_poll_seconds`."""
@@ -87,7 +87,7 @@ class RedisLoads(Loads):
 
     @override
     async def exchange(self, worker: str, load: Load) -> Collection[Load]:
-        with reached():
+        with unavailable_on_error():
             reported = await self._script(keys=[self._key], args=[VALID_SECONDS, worker, load.value])
         return {candidate for candidate in Load if candidate.encode() in reported}
 

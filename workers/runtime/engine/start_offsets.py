@@ -1,8 +1,8 @@
 """Chooses the offset from which a partition is read.
 
 Records may have been deleted, by retention of a task queue or by `convoy forget`, and a broker that
-crashed may have lost the last ones. A position outside of what is left is moved to it in the open, never
-by a silent reset of offsets.
+crashed may have lost the last ones. A position outside the remaining range is moved into it with a
+log message, never by a silent reset of offsets.
 """
 
 import logging
@@ -20,7 +20,7 @@ Watermarks = Mapping[TopicPartition, tuple[int, int]]
 async def watermarks(bus: Bus, partitions: Iterable[TopicPartition]) -> Watermarks:
     reader = bus.reader()
     try:
-        # One request tells which partitions are empty. Each other one takes two more.
+        # One request shows which partitions are empty. Each other one takes two more.
         ends = await reader.ends(list(partitions))
         return {at: await reader.watermarks(at) if end else (0, 0) for at, end in ends.items()}
     finally:
@@ -28,8 +28,7 @@ async def watermarks(bus: Bus, partitions: Iterable[TopicPartition]) -> Watermar
 
 
 def readable(starts: Mapping[TopicPartition, int], limits: Watermarks) -> Mapping[TopicPartition, int]:
-    """Return the offsets to start from, none of them where the log has no record, and will have no next
-    one."""
+    """Return the offsets to start from, clamped to the watermarks of their partitions."""
     for at, start in starts.items():
         low, high = limits[at]
         if 0 < start < low:

@@ -53,12 +53,12 @@ class Starter:
             self._noting = asyncio.create_task(self._note_all())
 
     async def settle(self, seconds: float) -> None:
-        """Wait at most so long until what was chosen has begun, or its note is taken back."""
+        """Wait up to `seconds` until the chosen tasks have begun, or their starts are taken back."""
         if self._noting is not None and not self._noting.done():
             await asyncio.wait([self._noting], timeout=seconds)
 
     def check(self) -> None:
-        """Raise what ended the noting, if anything unforeseen did: nothing would begin any more."""
+        """Raise any unexpected error that ended the recording of starts, since no task could begin."""
         if self._noting is not None and self._noting.done():
             self._noting.result()
 
@@ -78,7 +78,7 @@ class Starter:
             for delivery in noted:
                 if delivery.attempt.is_suspect:
                     await self._attempts.note(delivery.at, delivery.attempt)
-            await self._attempts.strike_out(
+            await self._attempts.forget_starts(
                 [delivery.at for delivery in noted if not delivery.attempt.is_suspect]
             )
         except Unavailable as unavailable:
@@ -99,7 +99,7 @@ class Starter:
             await self.take_back([delivery for delivery in deliveries if delivery.assignment.is_ending])
 
     async def _note(self, deliveries: Sequence[Delivery]) -> Mapping[At, Attempt]:
-        """Note these starts; the answer is what earlier processes left of them, and is held against them."""
+        """Record these starts. Return the attempts that earlier processes left, which count as crashes."""
         fresh = [delivery for delivery in deliveries if not delivery.is_noted]
         for delivery in fresh:
             delivery.is_noted = True

@@ -40,19 +40,19 @@ class Stops:
         logger.error("partition %s/%s is stopped at %s", at.topic, at.partition, reason)
 
     def forget(self, at: TopicPartition) -> None:
-        """Forget the stop of a partition that goes on, or has another owner."""
+        """Forget the stop of a partition that resumes, or has another owner."""
         self._offsets.pop(at, None)
         self.unskipped.discard(at)
         self._health.stopped.pop(at, None)
         self._metrics.stopped.set(len(self))
 
     async def skipped(self) -> dict[TopicPartition, int]:
-        """Return the stops that an operator has skipped, which are none any more."""
+        """Remove and return the stops whose records an operator has skipped."""
         if not self._offsets:
             return {}
         try:
             points = await self._marks.read()
-        except Unavailable as unavailable:  # the other partitions go on, and their tasks
+        except Unavailable as unavailable:  # the other partitions continue
             logger.warning("failed to look for skipped records, will retry: %s", unavailable)
             return {}
         skipped = {at: n for at, n in self._offsets.items() if (at.topic, at.partition, n) in points}

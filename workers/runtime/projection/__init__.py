@@ -1,1 +1,1 @@
-"""The projection: what a workspace holds, and where its jobs stand, as every reader sees it."""
+"""The projection: the files of workspaces and the states of jobs, as every reader sees them."""

@@ -95,7 +95,7 @@ class ChangeFeed:
 
 
 def _pass_on(message: Mapping[str, Any], waiters: ChangeWaiters) -> None:
-    """Notify those whom a message of pub/sub concerns. The first one only confirms that it is listened to."""
+    """Notify the waiters that a pub/sub message concerns. The first message confirms the subscription."""
     if message["type"] != "message":
         waiters.notify_all()
         return

@@ -19,10 +19,10 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 KEEP_SECONDS = 600
-"""How long a content stays in Redis after it was last read: what is worked on stays, the rest goes."""
+"""How long a content stays in Redis after it was last read, so that only files in use are cached."""
 UNREAD_SECONDS = 60
 """The same of a content that was only written: nobody may ever read it."""
 
@@ -38,7 +38,7 @@ class BlobCache(Protocol):
         ...
 
     async def put(self, workspace: str, contents: Blobs, seconds: int = KEEP_SECONDS) -> None:
-        """Keep these contents for so long, or until later if they are read."""
+        """Keep these contents for `seconds`, or longer if they are read."""
         ...
 
 
@@ -50,7 +50,7 @@ class RedisBlobs(BlobCache):
 
     @override
     async def get(self, workspace: str, blobs: Sequence[str]) -> Blobs:
-        with reached():
+        with unavailable_on_error():
             async with self._redis.pipeline(transaction=False) as pipeline:
                 for blob in blobs:
                     pipeline.getex(self._key(workspace, blob), ex=KEEP_SECONDS)
@@ -59,7 +59,7 @@ class RedisBlobs(BlobCache):
 
     @override
     async def put(self, workspace: str, contents: Blobs, seconds: int = KEEP_SECONDS) -> None:
-        with reached():
+        with unavailable_on_error():
             async with self._redis.pipeline(transaction=False) as pipeline:
                 for blob, content in contents.items():
                     pipeline.set(self._key(workspace, blob), content, ex=seconds)

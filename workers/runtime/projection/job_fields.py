@@ -1,6 +1,6 @@
 """Lays out jobs as fields of a partition's hash in Redis.
 
-    j:JOB           what there is one of, and how many tasks and units there are
+    j:JOB           the header: the job's own fields, and the numbers of its tasks and units
     o:JOB PART      the spec, what the import, the planner and git have answered, the ledger, and a campaign
     k:JOB NUMBER    each task
     u:JOB NUMBER    each unit
@@ -152,7 +152,7 @@ async def load(job_id: str, read: ReadFields) -> JobState:
         raw, *values = await read(names)
         if raw is not None and _counts(raw) == (tasks, units):
             return _job(job_id, raw, values, tasks)
-        # There are more by now: what is read at once is of one moment.
+        # There are more by now. Only a single read is atomic.
     return JobState(job_id=job_id)
 
 

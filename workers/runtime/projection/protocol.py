@@ -1,7 +1,7 @@
 """Readers of the projection: workspaces, stored results and jobs.
 
 A snapshot is read at one moment and names its contents, which never change. The projection may be a moment
-behind `proposals`; a reader that must see a change says so, and waits.
+behind `proposals`; a reader that must see a change names it, and waits.
 """
 
 from collections.abc import Mapping, Sequence

@@ -7,8 +7,8 @@
     e:WORKSPACE:JOB         how far the end of a job has come
     forgotten:WORKSPACE     a mark: all of these were erased, and the log was kept
 
-So a record costs as much as what it looks at, however large the workspace is and however long its log. What
-was looked for and is not there is remembered as a default value, which is never written.
+So the cost of a record depends on the fields that it reads, not on the size of the workspace or its log.
+A missing field is cached as a default value, which is never written.
 """
 
 from collections.abc import Mapping, Sequence

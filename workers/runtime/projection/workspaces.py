@@ -134,7 +134,7 @@ class StoredWorkspaces(Workspaces):
         return await self.fields.read(self._partition(workspace), names)
 
     async def _read_all(self, workspace: str, names: Sequence[str]) -> list[bytes]:
-        """Fields that are there, unless the projection was lost since their names were read."""
+        """Read fields that must exist, unless the projection was lost since their names were read."""
         values = [raw for some in batches(names, AT_ONCE) for raw in await self._read(workspace, some)]
         there = [raw for raw in values if raw is not None]
         if len(there) < len(names):

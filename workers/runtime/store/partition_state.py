@@ -15,7 +15,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import PartitionLost
 from codeconvoy.workers.runtime.store.reads import BatchedReads, field_bytes, field_name
-from codeconvoy.workers.runtime.store.scripts import reached, run_script
+from codeconvoy.workers.runtime.store.scripts import run_script, unavailable_on_error
 
 OFFSET = "@offset"
 OWNER = "@owner"
@@ -85,11 +85,11 @@ class StateStore(Protocol):
     """Stores the states of a fold engine."""
 
     async def take(self, partition: int, owner: str) -> int:
-        """Make `owner` the owner of the partition, and answer its offset M (0: no state)."""
+        """Make `owner` the owner of the partition, and return its offset M (0: no state)."""
         ...
 
     async def load(self, partition: int, fields: Sequence[str]) -> Loaded:
-        """Some fields, and the M and owner that they were read with."""
+        """Return some fields, and the M and owner that they were read with."""
         ...
 
     async def load_all(self, wanted: Mapping[int, Sequence[str]]) -> Mapping[int, Loaded]:
@@ -149,7 +149,7 @@ class RedisStore(StateStore):
     @override
     async def take(self, partition: int, owner: str) -> int:
         key = self.key(partition)
-        with reached():
+        with unavailable_on_error():
             await self._redis.hset(key, OWNER, owner)
             offset = await self._redis.hget(key, OFFSET)
         return int(offset or 0)
@@ -176,7 +176,7 @@ class RedisStore(StateStore):
 
     @override
     async def discard(self, partition: int, owner: str) -> None:
-        with reached():
+        with unavailable_on_error():
             await self._discard(keys=[self.key(partition)], args=[owner])
 
     @override
@@ -184,7 +184,7 @@ class RedisStore(StateStore):
         pattern = "".join(f"\\{c}" if c in "*?[]\\^" else c for c in prefix) + "*"
         fields = self._redis.hscan_iter(self.key(partition), match=pattern, count=1000)
         while True:
-            with reached():
+            with unavailable_on_error():
                 field = await anext(fields, None)
             if field is None:
                 return
@@ -192,20 +192,20 @@ class RedisStore(StateStore):
 
     @override
     async def fields(self, partition: int) -> Mapping[str, bytes]:
-        with reached():
+        with unavailable_on_error():
             stored = await self._redis.hgetall(self.key(partition))
         fields = cast("dict[bytes, bytes]", stored)
         return {field_name(name): value for name, value in fields.items() if name != OWNER.encode()}
 
     async def drop(self, partition: int) -> None:
-        with reached():
+        with unavailable_on_error():
             await self._redis.delete(self.key(partition))
 
     async def switch(self, partition: int, *, keep_owner: bool) -> int | None:
         """Replace the hash with the shadow if both have the same offset; otherwise return the offset to
         reach. Keep the owner only if both are equal, because it continues from its states in memory."""
         keys = [self.key(partition), self.key(partition, shadow=True)]
-        with reached():
+        with unavailable_on_error():
             answer = await self._switch(keys=keys, args=[int(keep_owner)])
         return int(answer) if answer else None
 
@@ -213,7 +213,7 @@ class RedisStore(StateStore):
         """Replace the hash with the shadow, unless the hash is live and ahead: readers never see an older
         state. The engine that folds the partition notices that it has lost it, and reloads it."""
         keys = [self.key(partition), self.key(partition, shadow=True)]
-        with reached():
+        with unavailable_on_error():
             return bool(await self._put(keys=keys, args=[]))
 
 

@@ -1,8 +1,7 @@
 """Batches small reads of hashes in Redis.
 
-A request costs a client far more than a field does. So what is asked while one request is on its way
-goes into the next one, all of it: the fields of one hash in one HMGET, which reads them at one
-moment, and all hashes in one round trip.
+A request costs a client far more than a field does. So all reads that arrive while one request is in flight
+go into the next one: the fields of one hash in one atomic HMGET, and all hashes in one round trip.
 """
 
 import asyncio
@@ -12,7 +11,7 @@ from typing import TypeVar, cast
 
 from redis.asyncio import Redis
 
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 ReadFields = Callable[[Sequence[str]], Awaitable[Sequence[bytes | None]]]
 """Reads fields of one partition's hash."""
@@ -81,7 +80,7 @@ class _Asked:
 
 
 class BatchedReads:
-    """Collects what is asked at the same time, and asks for it at once."""
+    """Collects concurrent reads, and sends them as one request."""
 
     def __init__(self, redis: Redis) -> None:
         self._redis = redis
@@ -112,7 +111,7 @@ class BatchedReads:
             try:
                 values = await self._request(groups)
             except BaseException as error:
-                # Whoever waits for an answer is told why there is none.
+                # Every waiting caller gets the error.
                 for request in asked:
                     if not request.answer.future.done():
                         request.answer.future.set_exception(error)
@@ -128,7 +127,7 @@ class BatchedReads:
                     position += len(request.fields)
 
     async def _request(self, groups: Sequence[Sequence[_Asked]]) -> list[list[bytes | None]]:
-        with reached():
+        with unavailable_on_error():
             async with self._redis.pipeline(transaction=False) as pipeline:
                 for group in groups:
                     pipeline.hmget(

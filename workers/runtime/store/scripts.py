@@ -14,8 +14,8 @@ _REMEDY = "See `convoy doctor`"
 
 
 @contextmanager
-def reached() -> Iterator[None]:
-    """Whatever Redis can't do now it may do later: a task that needs it waits, and is not given up."""
+def unavailable_on_error() -> Iterator[None]:
+    """Turn Redis errors into `Unavailable`, so that a task is retried and not given up."""
     try:
         yield
     except (RedisError, OSError) as error:
@@ -30,13 +30,13 @@ async def run_script(
     Raises:
         Unavailable: Redis can't be reached or refused a call; others of the calls may have run.
     """
-    with reached():
+    with unavailable_on_error():
         async with redis.pipeline(transaction=False) as pipeline:
             for key, args in calls:
                 pipeline.evalsha(script.sha, 1, key, *args)
             answers = await pipeline.execute(raise_on_error=False)
         for index, (key, args) in enumerate(calls):
-            if isinstance(answers[index], NoScriptError):  # Redis was started anew
+            if isinstance(answers[index], NoScriptError):  # Redis was restarted
                 answers[index] = await script(keys=[key], args=args)
             if isinstance(answers[index], RedisError):
                 raise answers[index]

@@ -25,7 +25,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.model.repo_map.outline import Outline, Outliner
 from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, make, nearest
 from codeconvoy.workers.runtime.projection.protocol import Jobs, SeenFile, Workspaces
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 MAX_FILES = 2_000
 """Files of a workspace that are looked at for a map, those nearest to the task's first."""
@@ -60,14 +60,14 @@ class RedisMaps(MapStore):
 
     @override
     async def get(self, task: Task, tokens: int) -> RepoMap | None:
-        with reached():
+        with unavailable_on_error():
             raw = cast("bytes | None", await self._redis.get(self._key(task, tokens)))
         return _MAPS.decode(zlib.decompress(raw)) if raw else None
 
     @override
     async def put(self, task: Task, whole: RepoMap) -> None:
         raw = zlib.compress(msgspec.msgpack.encode(whole), 1)
-        with reached():
+        with unavailable_on_error():
             await self._redis.set(self._key(task, whole.tokens), raw, ex=self._ttl)
 
     def _key(self, task: Task, tokens: int) -> str:

@@ -22,28 +22,28 @@ class BrokerCheck:
         self._settings, self._topic = settings, topic
         self._asked_at, self._unanswered = time.monotonic(), 0
         self._fetch_seconds = float(settings.get("fetch.wait.max.ms", 0)) / 1000
-        """A broker answers in order, so a question may wait so long behind a fetch."""
-        self.is_away = False
+        """A broker answers in order, so a request may wait this long behind a fetch."""
+        self.is_down = False
         """Whether no client got an answer at the last check."""
 
     def note_answer(self) -> None:
-        """Note that records have arrived, which makes a question needless."""
-        self._asked_at, self._unanswered, self.is_away = time.monotonic(), 0, False
+        """Note that records have arrived, which makes a check unnecessary."""
+        self._asked_at, self._unanswered, self.is_down = time.monotonic(), 0, False
 
     def find_failure(self, client: Client, is_urgent: bool) -> KafkaError | None:
         """Return why the client has to be given up, if it has. Asks only if it is time to.
 
-        A client that was told that there is no broker, as a broker does that is just starting, may never look
-        for it again: it reads nothing, and reports no error (librdkafka 2.16, its issue 5301). Only a new
+        A client that got metadata without any broker, as a starting broker sends it, may never look for
+        one again: it reads nothing, and reports no error (librdkafka 2.16, its issue 5301). Only a new
         client helps. But while no client reaches the broker, a new one is no help, and with the old one all
         work in progress would be given up.
         """
-        is_quiet = not (is_urgent or self.is_away or self._unanswered)
+        is_quiet = not (is_urgent or self.is_down or self._unanswered)
         if time.monotonic() - self._asked_at <= ASK_SECONDS * (QUIET_FACTOR if is_quiet else 1):
             return None
         error = self.ask(client, self._fetch_seconds)
-        self.is_away = error is not None and not self._is_new_client_answered()
-        if error is None or self.is_away:
+        self.is_down = error is not None and not self._is_new_client_answered()
+        if error is None or self.is_down:
             self._unanswered = 0
         else:
             self._unanswered += 1

@@ -41,19 +41,19 @@ class KafkaBus(Bus):
     """Makes the clients of one broker.
 
     `settings` are librdkafka's (`bootstrap.servers`, `security.protocol`, `sasl.password`,
-    `group.protocol`, …); what correctness rests on can't be overridden by them. `patience`: seconds that the
-    broker may take to answer if nothing is known to be wrong with it.
+    `group.protocol`, …); they can't override the settings that correctness depends on. `answer_seconds` is
+    how long the broker may take to answer if no connection error is known.
     """
 
     def __init__(
-        self, settings: Mapping[str, str], *, embedded: bool = False, patience: float = PATIENCE_SECONDS
+        self, settings: Mapping[str, str], *, embedded: bool = False, answer_seconds: float = PATIENCE_SECONDS
     ) -> None:
-        self._settings, self._embedded, self._patience = dict(settings), embedded, patience
+        self._settings, self._embedded, self._answer_seconds = dict(settings), embedded, answer_seconds
         if embedded:  # the mock answers an empty fetch only after its whole wait, even if a record arrives
             self._settings.setdefault("fetch.wait.max.ms", "100")
         self._clients: list[Client] = []
         self._admin: AdminClient | None = None
-        self._complaints = Complaints(settings, patience)
+        self._complaints = Complaints(settings, answer_seconds)
 
     @override
     def consumer(
@@ -77,7 +77,7 @@ class KafkaBus(Bus):
 
     @override
     def reader(self) -> KafkaReader:
-        reader = KafkaReader(self._settings, self._patience)
+        reader = KafkaReader(self._settings, self._answer_seconds)
         self._keep(reader)
         return reader
 
@@ -98,7 +98,7 @@ class KafkaBus(Bus):
 
     @override
     async def close(self) -> None:
-        """Consumers first, so that they can write while they leave."""
+        """Close consumers first, so that they can write while they leave."""
         order = sorted(self._clients, key=lambda client: isinstance(client, KafkaProducer))
         self._clients.clear()
         for client in order:

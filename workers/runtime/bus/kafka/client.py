@@ -38,10 +38,10 @@ RETRY_SECONDS = 60.0
 """How long retriable errors are retried. A busy broker needs most of it to lead a new fleet's partitions."""
 
 _ALL = {
-    # After this, a new topic is found, and a new leader if nothing else tells of it (default: five minutes).
+    # The longest delay until a new topic or a new leader is discovered (default: five minutes).
     "topic.metadata.refresh.interval.ms": 10_000,
     # The wait doubles with each attempt. A broker that was restarted is found again within two seconds
-    # (default: ten); one that is away is not asked, and complained about, many times a second.
+    # (default: ten); one that is down does not cause many attempts and errors a second.
     "reconnect.backoff.max.ms": 2_000,
     # A new client also waits half of this before it connects to a broker that the bootstrap server named.
     "reconnect.backoff.ms": 20,
@@ -52,7 +52,7 @@ DENIED = (
     KafkaError.GROUP_AUTHORIZATION_FAILED,
     KafkaError.CLUSTER_AUTHORIZATION_FAILED,
 )
-"""How the broker refuses what a user has no right to."""
+"""The broker's errors for a missing authorization."""
 _CONSUMER = {
     "queued.max.messages.kbytes": 8_192,
     "fetch.queue.backoff.ms": 20,
@@ -61,13 +61,13 @@ _CONSUMER = {
     "fetch.wait.max.ms": 1_000,
 }
 _READER = {
-    # A seek waits for the response to the last fetch. At the end of a log the broker holds it back so long,
-    # and whoever asks for it waits: what is given for consumers does not count.
+    # A seek waits for the response to the last fetch. At the end of a log the broker delays that response
+    # by this long, and the caller waits. So the setting for consumers does not apply.
     "fetch.wait.max.ms": 10,
     "queued.min.messages": 200,
 }
 _CLASSIC = {"session.timeout.ms": 9_000, "heartbeat.interval.ms": 2_000}
-"""A killed worker's partitions go on elsewhere after nine seconds. With `group.protocol=consumer` the
+"""A killed worker's partitions are reassigned after nine seconds. With `group.protocol=consumer` the
 broker sets these (`group.consumer.session.timeout.ms`), and refuses clients that do."""
 _MEMBER = {
     # Otherwise a client that has lost all brokers takes them for gone, and waits for ever for the one that it
@@ -101,7 +101,7 @@ _PRODUCERS_ONLY = (
 
 
 def consumer_settings(overrides: Mapping[str, str], group: str, client_id: str) -> Settings:
-    """Settings of a group member. What correctness rests on can't be overridden by `overrides`."""
+    """Settings of a group member. Those that correctness depends on can't be overridden."""
     rules: Settings = dict(_CONSUMER_RULES)
     tunable: Settings = {**_ALL, **_CONSUMER, **_MEMBER}
     if overrides.get("group.protocol", "classic") == "classic":
@@ -137,8 +137,8 @@ def _for_producers(overrides: Mapping[str, str]) -> Settings:
 class Complaints:
     """The last error of a client's `error_cb`. Some errors, such as a wrong password, show only there."""
 
-    def __init__(self, settings: Mapping[str, Any], patience: float = PATIENCE_SECONDS) -> None:
-        self._servers, self._patience = settings.get("bootstrap.servers"), patience
+    def __init__(self, settings: Mapping[str, Any], answer_seconds: float = PATIENCE_SECONDS) -> None:
+        self._servers, self._answer_seconds = settings.get("bootstrap.servers"), answer_seconds
         self._reason = ""
         self._was_answered = False
 
@@ -148,7 +148,7 @@ class Complaints:
         if error.code() != KafkaError._ALL_BROKERS_DOWN:
             self._reason = error.str()
 
-    def ask(self, client: AdminClient | Consumer, question: Callable[[], T], about: str = "") -> T:
+    def ask(self, client: AdminClient | Consumer, question: Callable[[], T], subject: str = "") -> T:
         """Ask the broker a question through this client.
 
         Retriable errors are retried for `RETRY_SECONDS`, unless the broker seems to be unreachable.
@@ -167,7 +167,7 @@ class Complaints:
                     raise
                 client.poll(0.0)  # serves error_cb
                 if time.monotonic() - began >= self._silence_limit():
-                    raise self.unavailable(error.args[0], about) from error
+                    raise self.unavailable(error.args[0], subject) from error
                 raise
             self._note_answer(client)
             return result
@@ -175,7 +175,7 @@ class Complaints:
         try:
             return persist(answer, RETRY_SECONDS)
         except KafkaException as error:
-            raise self.unavailable(error.args[0], about) from error
+            raise self.unavailable(error.args[0], subject) from error
 
     def _note_answer(self, client: AdminClient | Consumer) -> None:
         """Forget connection errors from before an answer, also those that the client has not reported yet."""
@@ -187,16 +187,16 @@ class Complaints:
         right: it is busy, or the client is about to reconnect."""
         if self._was_answered:
             return PATIENCE_SECONDS if self._reason else RETRY_SECONDS
-        return 0.0 if self._reason else self._patience
+        return 0.0 if self._reason else self._answer_seconds
 
-    def unavailable(self, error: KafkaError, about: str = "") -> Unavailable:
-        """Return the error to raise when the broker did not answer, or refused. `about` names what was asked
-        for."""
+    def unavailable(self, error: KafkaError, subject: str = "") -> Unavailable:
+        """Return the error to raise when the broker did not answer, or refused. `subject` names the
+        requested resource."""
         service = f"Kafka at {self._servers}"
         if error.code() in DENIED:
             remedy = "Grant the right: `convoy acl` lists what each process needs"
-            return Unavailable(service, f"{about or 'this user'}: {error.str()}", remedy)
-        reason = f"{about}: {error.str()}".removeprefix(": ")
+            return Unavailable(service, f"{subject or 'this user'}: {error.str()}", remedy)
+        reason = f"{subject}: {error.str()}".removeprefix(": ")
         if error.code() not in UNANSWERED:
             return Unavailable(service, reason, "See the broker's log, and `convoy doctor`")
         remedy = "Check the address, the credentials and that the broker runs"
@@ -222,7 +222,7 @@ def raise_errors(partitions: list[KafkaPartition]) -> list[KafkaPartition]:
 
 
 def as_bus_error(error: KafkaError) -> BusError:
-    """Return the error to raise for one that the client can't get over by itself."""
+    """Return the error to raise if the client can't recover by itself."""
     return BusError(f"{error.name()}: {error.str()}")
 
 
@@ -272,7 +272,7 @@ def find_leaders(client: Consumer | Producer, topic: str) -> None:
 
 
 def as_kafka(partition: TopicPartition, offset: int | None = None) -> KafkaPartition:
-    """Return a partition, with an offset where there is one, in the client's type."""
+    """Convert a partition and an optional offset to the client's type."""
     if offset is None:
         return KafkaPartition(partition.topic, partition.partition)
     return KafkaPartition(partition.topic, partition.partition, offset)
@@ -301,7 +301,7 @@ class OwnerThread:
         self._deferred: deque[Callable[[], None]] = deque()
         self._lock = threading.Lock()
         self._stopped = False
-        # What is logged on it belongs to whoever made the client.
+        # The thread logs in the context of the client's creator.
         run = partial(copy_context().run, self._run)
         self._thread = threading.Thread(target=run, name=name, daemon=True)
         self._thread.start()

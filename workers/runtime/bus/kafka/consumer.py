@@ -45,7 +45,7 @@ _SLICE_SECONDS, _IDLE_SLICE_SECONDS = 0.02, 0.5
 _IDLE_SHARE = 0.04
 """Each wait costs CPU, so it grows to this share of the time since the last record."""
 _IDLE_POLL_SECONDS = 2.0
-"""A caller that polls for so long has no task in flight."""
+"""A caller that polls for this long has no task in flight."""
 _LEAVE_SECONDS = 5.0
 _LEFT_OVER = 1_000
 """Records that are fetched and dropped at a time while the member leaves."""
@@ -96,7 +96,7 @@ class KafkaConsumer(Consumer):
             self._state,
             self._owner,
             is_leaving=lambda: self.is_closed or self._is_replacing,
-            keeps_lost=lambda: outlasts_outages and self._check.is_away,
+            keeps_lost=lambda: outlasts_outages and self._check.is_down,
         )
         self._outlasts_outages = outlasts_outages
         self._is_classic = settings.get("group.protocol") != "consumer"
@@ -122,8 +122,8 @@ class KafkaConsumer(Consumer):
 
     @property
     @override
-    def is_broker_away(self) -> bool:
-        return self._check.is_away
+    def is_broker_down(self) -> bool:
+        return self._check.is_down
 
     @override
     async def poll(self, max_records: int, timeout: float) -> Sequence[Record]:
@@ -160,7 +160,7 @@ class KafkaConsumer(Consumer):
         check_limits((), offsets)
         deadline = time.monotonic() + _COMMIT_SECONDS
         step = partial(self._commit, offsets, self._state.losses)
-        while not self.is_broker_away and time.monotonic() < deadline:
+        while not self.is_broker_down and time.monotonic() < deadline:
             if await self._owner.run(step):
                 return
             step = partial(self._is_confirmed, offsets)

@@ -46,7 +46,7 @@ class MemberState:
     def attempt(self, call: Callable[[], None]) -> None:
         """Call the client, and keep its error for the next poll.
 
-        A callback must not raise: the client turns the error into something that is no exception (2.16),
+        A callback must not raise: the client turns the error into something that is not an exception (2.16),
         which would end the thread, and nobody would poll again.
         """
         try:

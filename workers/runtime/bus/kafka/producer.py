@@ -27,7 +27,7 @@ _ANY_PARTITION = -1
 _POLL_SECONDS = 0.1
 _FULL_SECONDS = 0.05
 _DESTROY_SECONDS = 5.0
-"""How long `close` waits for the client to be destroyed. After that, the thread goes on by itself."""
+"""How long `close` waits for the client to be destroyed. After that, the thread continues unobserved."""
 _REFUSALS = (
     KafkaError.MSG_SIZE_TOO_LARGE,
     KafkaError.RECORD_LIST_TOO_LARGE,
@@ -54,7 +54,7 @@ class _PendingWrite:
         self._lock = threading.Lock()
 
     def report(self, error: KafkaError | None, message: "Message[bytes, bytes] | None" = None) -> None:
-        """Note what became of one record. Called on any thread."""
+        """Note the delivery result of one record. Called on any thread."""
         with self._lock:
             # A refusal is for good, all else may pass.
             if error is not None and (self._error is None or error.code() in _REFUSALS):
@@ -98,7 +98,7 @@ class KafkaProducer(Producer):
         self._complaints = Complaints(settings)
         self._settings = {**settings, "error_cb": self._complaints}
         self._unserved: SimpleQueue[str] = SimpleQueue()
-        """A topic of each write, so that nobody polls for nothing. An empty one ends the thread."""
+        """A topic of each write, so that the thread polls only when needed. An empty one ends the thread."""
         self.client_id: str = settings["client.id"]
         self.is_closed = False
         self._clients: list[Client] = []

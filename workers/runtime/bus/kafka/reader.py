@@ -29,16 +29,16 @@ _IDLE_SECONDS = 1.0
 """The reader stops fetching this long after the last read."""
 _CALL_SECONDS = 5.0
 _LATEST = -1
-"""The time that stands for the end of a partition."""
+"""The timestamp that selects the end of a partition."""
 
 
 class KafkaReader(Reader):
-    """Reads one partition at a time: going on where it stopped is cheap, a jump costs a round trip."""
+    """Reads one partition at a time: sequential reads are cheap, and a seek costs a round trip."""
 
-    def __init__(self, overrides: Mapping[str, str], patience: float) -> None:
-        """`patience`: seconds that a broker may take to answer if nothing is known to be wrong with it."""
+    def __init__(self, overrides: Mapping[str, str], answer_seconds: float) -> None:
+        """`answer_seconds` is how long a broker may take to answer if no connection error is known."""
         self._settings = reader_settings(overrides)
-        self._complaints = Complaints(overrides, patience)
+        self._complaints = Complaints(overrides, answer_seconds)
         self._owner = OwnerThread("kafka-reader")
         self._clients: list[Consumer] = []
         self._ends_thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="kafka-ends")

@@ -30,7 +30,7 @@ from codeconvoy.workers.runtime.bus.protocol import Committed, RebalanceListener
 T = TypeVar("T")
 
 _COMMITTED_SECONDS = 45.0
-"""How long committed offsets are asked for: the coordinator may be moving, or unavailable for a moment."""
+"""How long fetching committed offsets is retried: the coordinator may be moving, or briefly unavailable."""
 _RESET_SECONDS = 5.0
 _RETURN_SECONDS = 10.0
 """A member that has joined its group again gets the partitions that were kept for it within this time."""
@@ -82,7 +82,7 @@ class Rebalances:
     def on_lost(self, client: Client, partitions: list[KafkaPartition]) -> None:
         """Report a loss to the listener, unless an outage of the broker is its cause."""
         # A worker that was stopped for a while must start no task that others have taken over. The broker
-        # can't be asked here whether it is away: a nested call crashes confluent-kafka (2.16).
+        # can't be asked here whether it is down: a nested call crashes confluent-kafka (2.16).
         if self._keeps_lost():
             self._state.attempt(lambda: self._set_aside(client, partitions))
             self._state.attempt(lambda: _unassign(client, partitions))

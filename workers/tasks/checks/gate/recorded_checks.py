@@ -9,7 +9,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
 from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome, GateRecord
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
-from codeconvoy.workers.runtime.engine.handler import AWAY
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.tasks.checks.gate.checker import Checker, CheckRequest
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun, latest_failures
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -52,7 +52,7 @@ class RecordedChecks:
             try:
                 async with asyncio.timeout(WRITE_SECONDS):
                     await self.write(head.name, self._ended(begun, run, earlier, clock() - started))
-            except (*AWAY, TimeoutError) as error:  # the run's result still counts
+            except (*OUTAGE_ERRORS, TimeoutError) as error:  # the run's result still counts
                 logger.warning("the end of a check of workspace %s was not recorded: %r", head.name, error)
 
     async def write(self, workspace: str, record: GateRecord) -> None:

@@ -194,7 +194,7 @@ class Client:
 
 
 @pytest.mark.parametrize(
-    ("is_away", "outlasts", "committed", "told", "offset"),
+    ("is_down", "outlasts", "committed", "told", "offset"),
     [
         (True, True, -1001, ["assigned"], 7),  # nobody had it
         (True, True, 5, ["assigned", "lost", "assigned"], 5),  # somebody else had it
@@ -203,7 +203,7 @@ class Client:
     ],
 )
 def test_partitions_that_are_lost_with_the_broker_come_back_as_they_were(
-    is_away: bool,
+    is_down: bool,
     outlasts: bool,
     committed: int,
     told: list[str],
@@ -219,7 +219,7 @@ def test_partitions_that_are_lost_with_the_broker_come_back_as_they_were(
         client = cast(Client, member._consumer)
         run = member._owner.run
         await run(lambda: member._rebalances.on_assign(member._consumer, [PARTITION]))
-        client.offset, member._check.is_away = 7, is_away  # it has read so far
+        client.offset, member._check.is_down = 7, is_down  # it has read so far
         await run(lambda: member._rebalances.on_lost(member._consumer, [PARTITION]))
         client.committed_offset = committed
         await run(lambda: member._rebalances.on_assign(member._consumer, [PARTITION]))

@@ -84,9 +84,8 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def total(first: Amounts, rest: Iterable[Amounts]) -> Amounts:
-    """Add up amounts."""
-    for each in rest:
-        first = first + each
+    for amounts in rest:
+        first = first + amounts
     return first
 
 
@@ -119,8 +118,8 @@ def ended(ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assume
         return ledger
     rest = {name: call for name, call in ledger.open.items() if name != call_id}
     by_reason = dict(ledger.assumed)
-    for one in assumed:
-        by_reason[one.reason] = by_reason.get(one.reason, 0) + one.nano_usd
+    for assumption in assumed:
+        by_reason[assumption.reason] = by_reason.get(assumption.reason, 0) + assumption.nano_usd
     return Ledger(spent=ledger.spent + spent, open=rest, calls=ledger.calls, assumed=by_reason)
 
 

@@ -90,7 +90,6 @@ TaskCommand = (
 
 
 def action_of(command: TaskCommand) -> CommandAction:
-    """Return a command as the log of its job stores it."""
     by = command.by
     match command:
         case ApproveCommand() | RejectCommand():

@@ -72,7 +72,7 @@ class CheckFinding(msgspec.Struct, frozen=True, kw_only=True):
 def for_record(findings: Iterable[CheckFinding], reason: str) -> tuple[CheckFinding, ...]:
     """Return the findings with their author's reason, few and short enough for a record."""
     counts, named = Counter[FindingKind](), list[CheckFinding]()
-    for kind, name in dict.fromkeys((one.kind, one.name) for one in findings):
+    for kind, name in dict.fromkeys((finding.kind, finding.name) for finding in findings):
         counts[kind] += 1
         if counts[kind] <= MAX_NAMED:
             named.append(
@@ -84,14 +84,14 @@ def for_record(findings: Iterable[CheckFinding], reason: str) -> tuple[CheckFind
 
 def count_silenced(findings: Iterable[CheckFinding]) -> int:
     """Return the number of places in which a finder was silenced, with those that are only counted."""
-    counts = (_MORE.fullmatch(one.name) for one in findings if one.silences)
+    counts = (_MORE.fullmatch(finding.name) for finding in findings if finding.silences)
     return sum(int(more[1].replace(",", "")) if more else 1 for more in counts)
 
 
 def describe_findings(findings: Sequence[CheckFinding]) -> list[str]:
     """Return a line for each finding, and one for each reason after the findings that it explains."""
     lines = []
-    for reason in dict.fromkeys(one.reason for one in findings):
-        lines += [str(one) for one in findings if one.reason == reason]
+    for reason in dict.fromkeys(finding.reason for finding in findings):
+        lines += [str(finding) for finding in findings if finding.reason == reason]
         lines.append(f"reason: {reason}" if reason else "no reason was given")
     return lines

@@ -72,15 +72,16 @@ def may_match_below(globs: Sequence[str], folder: str) -> bool:
     `*.py` matches anywhere, and names no folder.
     """
     parents = {glob[:at] for glob in globs for at in range(1, len(glob)) if glob[at] == "/"}
-    anchored = [f"/{one.lstrip('/')}" for one in parents if not one.endswith("**")]
+    anchored = [f"/{parent.lstrip('/')}" for parent in parents if not parent.endswith("**")]
     return matches(globs, f"{folder}/") or any(
-        matches([one], folder) and not matches([one], posixpath.dirname(folder)) for one in anchored
+        matches([pattern], folder) and not matches([pattern], posixpath.dirname(folder))
+        for pattern in anchored
     )
 
 
 def literal_glob(path: str) -> str:
     """Return the glob that matches a path from the top of the repository, and all that is below it."""
-    return "/" + re.sub(r"[*?\[\\]| \Z", lambda found: f"[{re.escape(found[0])}]", path)
+    return "/" + re.sub(r"[*?\[\\]| \Z", lambda match: f"[{re.escape(match[0])}]", path)
 
 
 def from_top(glob: str, folder: str) -> str:

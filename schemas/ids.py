@@ -53,7 +53,6 @@ def task_id(job_id: str, kind: str, role: str, path: str, ordinal: int = 0) -> s
 
 
 def sha256(content: bytes) -> str:
-    """Return the SHA-256 of the bytes, in hex."""
     return hashlib.sha256(content).hexdigest()
 
 

@@ -31,7 +31,6 @@ class JobStatus(StrEnum):
 
     @property
     def ended(self) -> bool:
-        """Whether the status is final."""
         return self not in (JobStatus.RUNNING, JobStatus.ENDING)
 
 

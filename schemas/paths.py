@@ -63,7 +63,6 @@ def normalise(path: str, field: str = "path") -> str:
 
 
 def is_normal(path: str) -> bool:
-    """Return whether a path is in its normal form."""
     if len(path) <= MAX_COMPONENT_BYTES and _PLAIN.match(path):
         return True
     try:
@@ -93,13 +92,13 @@ def _refuse(field: str, path: str, reason: str, remedy: str) -> NoReturn:
 
 def _check_whole(path: str, field: str) -> None:
     """Refuse what is wrong with a path as a whole, or with one of its characters."""
-    for found, what in (
+    for match, what in (
         (_SURROGATE.search(path), "is not UTF-8"),
         (_CONTROL.search(path), "holds a control character"),
         (_INVISIBLE.search(path), "holds an invisible character"),
     ):
-        if found:
-            _refuse(field, path, f"{what} (U+{ord(found[0]):04X})", "Rename the file in git first")
+        if match:
+            _refuse(field, path, f"{what} (U+{ord(match[0]):04X})", "Rename the file in git first")
     if len(path.encode()) > MAX_PATH_BYTES:
         _refuse(field, path, f"is over {MAX_PATH_BYTES} bytes long", "Use a shorter path")
     if "\\" in path:

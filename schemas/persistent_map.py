@@ -35,19 +35,19 @@ class PersistentMap(Mapping[str, V]):
         """Return a copy with these values set. None removes a key, which must exist."""
         if not changes:
             return self
-        made: PersistentMap[V] = PersistentMap.__new__(PersistentMap)
-        made._later = None
+        successor: PersistentMap[V] = PersistentMap.__new__(PersistentMap)
+        successor._later = None
         now = self._dict
         # Removed keys would come back in another place: versions before and after have a dict each.
         if now is None or None in changes.values():
-            made._dict = _change(self._whole() if now is None else now.copy(), changes)
+            successor._dict = _change(self._whole() if now is None else now.copy(), changes)
             if now is not None:
-                self._later = {key: now.get(key) for key in changes}, made
-            return made
-        self._later = {key: now.get(key) for key in changes}, made
-        self._dict, made._dict = None, now
+                self._later = {key: now.get(key) for key in changes}, successor
+            return successor
+        self._later = {key: now.get(key) for key in changes}, successor
+        self._dict, successor._dict = None, now
         now.update(changes)  # type: ignore[arg-type]  # there is no None among them
-        return made
+        return successor
 
     def changed_since(self, before: "PersistentMap[V] | None") -> dict[str, tuple[V | None, V | None]]:
         """Return the old and the new value of each key that has changed since an earlier version.
@@ -84,10 +84,10 @@ class PersistentMap(Mapping[str, V]):
         return whole
 
     def __getitem__(self, key: str) -> V:
-        found = self.get(key)
-        if found is None:
+        value = self.get(key)
+        if value is None:
             raise KeyError(key)
-        return found
+        return value
 
     @overload
     def get(self, key: str, /) -> V | None: ...
@@ -96,14 +96,13 @@ class PersistentMap(Mapping[str, V]):
     @overload
     def get(self, key: str, /, default: D) -> V | D: ...
     def get(self, key: str, /, default: object = None) -> object:
-        """Return the value of a key, or the default."""
         at: PersistentMap[V] = self
         while (now := at._dict) is None:
             assert at._later is not None, "whoever took the dict was noted"
             changes, at = at._later
             if key in changes:
-                found = changes[key]
-                return default if found is None else found
+                value = changes[key]
+                return default if value is None else value
         return now.get(key, default)
 
     def lookup(self) -> Callable[[str], V | None]:
@@ -160,21 +159,19 @@ class MapBuilder(Generic[V]):
         return self._base
 
     def put(self, key: str, value: V) -> None:
-        """Set a value."""
         if key not in self:
             self._len += 1
         self._changes[key] = value
 
     def get(self, key: str) -> V | None:
-        """Return the value of a key, or None."""
-        found = self._changes.get(key)
-        return self._under(key) if found is None else found
+        value = self._changes.get(key)
+        return self._under(key) if value is None else value
 
     def __getitem__(self, key: str) -> V:
-        found = self.get(key)
-        if found is None:
+        value = self.get(key)
+        if value is None:
             raise KeyError(key)
-        return found
+        return value
 
     def __contains__(self, key: str) -> bool:
         return self.get(key) is not None
@@ -206,7 +203,6 @@ class PersistentHeap:
             self._root = _merged(self._root, (1, item, None, None))
 
     def pushed(self, item: tuple[int, str]) -> "PersistentHeap":
-        """Return a copy with one more pair."""
         return self._made(_merged(self._root, (1, item, None, None)))
 
     def without_first(self) -> "PersistentHeap":
@@ -230,9 +226,9 @@ class PersistentHeap:
 
     @staticmethod
     def _made(root: _Node | None) -> "PersistentHeap":
-        made = PersistentHeap.__new__(PersistentHeap)
-        made._root = root
-        return made
+        heap = PersistentHeap.__new__(PersistentHeap)
+        heap._root = root
+        return heap
 
     def __iter__(self) -> Iterator[tuple[int, str]]:
         """Yield all pairs, in no order."""

@@ -140,7 +140,6 @@ def file_key(workspace: str, path: str) -> str:
 
 
 def split_file_key(key: str) -> tuple[str, str]:
-    """Split a file key into workspace and path."""
     workspace, _, path = key.partition(":")
     return workspace, path
 

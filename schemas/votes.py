@@ -89,4 +89,4 @@ def decide(ballots: Sequence[Ballot], quorum: int, has_arbiter: bool, *, is_veto
         return Decision.ACCEPTED
     if approvals and has_arbiter and not arbitration:
         return Decision.SPLIT
-    return Decision.REJECTED if any(one.approved is False for one in ballots) else Decision.INCONCLUSIVE
+    return Decision.REJECTED if any(ballot.approved is False for ballot in ballots) else Decision.INCONCLUSIVE

@@ -32,13 +32,13 @@ def with_old_fleet_fields(make_settings: Callable[..., Any]) -> Callable[[type[T
         )
 
         def translate(self: object, *args: object, **kwargs: object) -> None:
-            given = signature.bind(*args, **kwargs).arguments
-            if moved := {name: given.pop(name) for name in _MOVED if name in given}:
+            arguments = signature.bind(*args, **kwargs).arguments
+            if moved := {name: arguments.pop(name) for name in _MOVED if name in arguments}:
                 message = f"Fleet({', '.join(moved)}) is deprecated. Pass settings=WorkerSettings(…)"
                 warnings.warn(message, DeprecationWarning, stacklevel=2)
-                settings = given.get("settings")
-                given["settings"] = replace(settings, **moved) if settings else make_settings(**moved)
-            initialize(self, **given)
+                settings = arguments.get("settings")
+                arguments["settings"] = replace(settings, **moved) if settings else make_settings(**moved)
+            initialize(self, **arguments)
 
         cls.__init__, cls.__signature__ = translate, signature
         for name in _MOVED:

@@ -170,7 +170,7 @@ def current_names(name: str, followed: tuple[str, ...] = ()) -> list[str]:
     if not row or row in followed:
         return []
     targets = (target + name.removeprefix(row) for target in MOVED[row])
-    return [found for target in targets for found in current_names(target, (*followed, row))]
+    return [current for target in targets for current in current_names(target, (*followed, row))]
 
 
 def _has_moved_members(name: str) -> bool:

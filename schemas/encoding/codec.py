@@ -124,7 +124,7 @@ class SchemaSet:
 
 
 def _folders(folder: Traversable) -> list[Traversable]:
-    return sorted((each for each in folder.iterdir() if each.is_dir()), key=lambda each: each.name)
+    return sorted((entry for entry in folder.iterdir() if entry.is_dir()), key=lambda entry: entry.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,8 +183,8 @@ class Codec:
         """
         writer = self._current[type(record)]
         value = self._header(record) + _write_body(record, writer)
-        if found := problem(record):
-            raise Unencodable(found)
+        if violation := problem(record):
+            raise Unencodable(violation)
         if len(value) > (cap := MAX_BYTES[writer.kind]):
             raise TooLarge(f"{writer.kind.__name__} of {len(value)} bytes, over the cap of {cap}")
         return value
@@ -204,8 +204,8 @@ class Codec:
                 Flaw.WRONG_TYPES, f"it holds a {writer.kind.__name__}, where a {kind.__name__} belongs"
             )
         record = _read_body(value, start, writer, kind)
-        if found := problem(record):
-            raise Undecodable(Flaw.WRONG_TYPES, found)
+        if violation := problem(record):
+            raise Undecodable(Flaw.WRONG_TYPES, violation)
         return record
 
     def _header(self, record: Record) -> bytes:

@@ -77,7 +77,7 @@ def _event_problem(event: events.Event) -> str:
 def _fact_problem(payload: Any) -> str:
     match payload:
         case job_facts.TaskDispatched(also=also):
-            return _not_negative("round", min((payload.round, *(one.round for one in also))))
+            return _not_negative("round", min((payload.round, *(other.round for other in also))))
         case job_facts.CallBegun(worst=worst):
             return _not_negative("round", payload.round) or _amounts_problem("worst", worst)
         case job_facts.CallEnded(spent=spent):
@@ -87,8 +87,10 @@ def _fact_problem(payload: Any) -> str:
 
 
 def _amounts_problem(name: str, amounts: msgspec.Struct) -> str:
-    found = (_not_negative(f"{name}.{field}", getattr(amounts, field)) for field in amounts.__struct_fields__)
-    return next(filter(None, found), "")
+    problems = (
+        _not_negative(f"{name}.{field}", getattr(amounts, field)) for field in amounts.__struct_fields__
+    )
+    return next(filter(None, problems), "")
 
 
 def _task_problem(task: tasks.Task) -> str:

@@ -31,7 +31,10 @@ def on_dispatched(step: Step, fact: TaskDispatched) -> None:
             step.change(deadline=fact.deadline)
         elif fact.round == job.closing.attempts and job.closing.deadline < 0:
             step.change(closing=job.closing.updated(deadline=fact.deadline))
-    for task_id, round_ in ((fact.task_id, fact.round), *((one.task_id, one.round) for one in fact.also)):
+    for task_id, round_ in (
+        (fact.task_id, fact.round),
+        *((other.task_id, other.round) for other in fact.also),
+    ):
         state = current(step, task_id, round_)
         if state is not None and state.deadline < 0:
             wait = state.wait.updated(answered_before=job.answered.get(state.task.role, 0))

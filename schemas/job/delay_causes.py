@@ -54,10 +54,10 @@ def noted(troubles: tuple[Trouble, ...], reason: str, round_: int) -> tuple[Trou
     A cause counts once in each round: a report that comes twice changes nothing.
     """
     cause = cause_of(reason)
-    known = next((one for one in troubles if cause_of(one.reason) == cause), None)
+    known = next((trouble for trouble in troubles if cause_of(trouble.reason) == cause), None)
     if known is not None and known.round >= round_:
         return troubles
-    others = tuple(one for one in troubles if one is not known)
+    others = tuple(trouble for trouble in troubles if trouble is not known)
     if len(others) >= MAX_TROUBLES:
         if others[0].round >= round_:
             return troubles

@@ -50,7 +50,9 @@ def veto_in(job: JobState, votes: Sequence[Ballot]) -> Ballot | None:
     """Return the latest rejection by a person. After one, no version is accepted without a person's vote."""
     if job.spec is None or job.spec.accept.arbiter != PERSON:
         return None
-    return next((one for one in reversed(votes) if one.is_arbiter and one.approved is False), None)
+    return next(
+        (ballot for ballot in reversed(votes) if ballot.is_arbiter and ballot.approved is False), None
+    )
 
 
 def with_discussion(work: ReviewWork, authors: Sequence[TaskState]) -> ReviewWork:

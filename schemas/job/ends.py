@@ -81,7 +81,7 @@ def ask_to_close(step: Step) -> None:
     """Ask `proposals` to close the job, unless a file has changed since its review or tests."""
     job = step.job
     units = () if job.ends_as is not None else step.units.values()
-    judged = tuple(one for unit in units for one in judgements(unit))
+    judged = tuple(judgement for unit in units for judgement in judgements(unit))
     close = Close(number=job.closing.attempts, judged=judged, tasks=tuple(step.tasks.frozen()))
     step.change(closing=job.closing.updated(deadline=step.no_deadline_yet))
     step.commands.append(Propose("", 0, close))

@@ -23,7 +23,7 @@ def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> J
     assert job.spec is not None, "a job with tasks has a spec"
     key = ids.derived("follow-up", attempt, *sorted(state.task.task_id for state in states))
     states = (*states, *_unblocked(job, states))
-    names = {one.task.task_id: one.name for one in states if one.task.job_id == job.job_id}
+    names = {state.task.task_id: state.name for state in states if state.task.job_id == job.job_id}
     tasks, continued = [], []
     for index, state in enumerate(states):
         task, work = state.task, state.task.work

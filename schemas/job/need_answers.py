@@ -18,7 +18,7 @@ _CUT = "\n[the rest of this answer is left out, because all answers together are
 
 def answers_for(job: JobState | Step, state: TaskState) -> tuple[TaskAnswer, ...]:
     """Return the answers that a task has been given, and those of its needs that are done."""
-    answers = {one.task: one for one in state.task.answers}
+    answers = {answer.task: answer for answer in state.task.answers}
     # The needs of a task that a follow-up has continued are in that job.
     for need in filter(None, map(job.tasks.get, state.needs)):
         if need.status is TaskStatus.DONE and isinstance(need.result, Worked) and need.result.summary:
@@ -49,12 +49,12 @@ def carry_answers(job: JobState, states: Iterable[TaskState]) -> tuple[CarriedAn
 def _fitted(answers: Sequence[TaskAnswer]) -> tuple[TaskAnswer, ...]:
     """Shorten the longest answers until all of them fit."""
     room = share = MAX_ANSWERS_BYTES
-    for count, size in enumerate(sorted(len(one.text.encode()) for one in answers)):
+    for count, size in enumerate(sorted(len(answer.text.encode()) for answer in answers)):
         share = room // (len(answers) - count)
         if size > share:
             break
         room -= size
     return tuple(
-        replace(one, text=text[:share].decode(errors="ignore") + _CUT) if len(text) > share else one
-        for one, text in ((one, one.text.encode()) for one in answers)
+        replace(answer, text=text[:share].decode(errors="ignore") + _CUT) if len(text) > share else answer
+        for answer, text in ((answer, answer.text.encode()) for answer in answers)
     )

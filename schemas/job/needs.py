@@ -21,9 +21,9 @@ from codeconvoy.schemas.messages import TaskAnswer
 def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
     """Give the tasks that were just created their names and priorities, and hold back those with needs."""
     carried: dict[int, list[TaskAnswer]] = {}
-    for one in step.spec.retry.answers:
-        for index in one.tasks:
-            carried.setdefault(index, []).append(one.answer)
+    for earlier_answer in step.spec.retry.answers:
+        for index in earlier_answer.tasks:
+            carried.setdefault(index, []).append(earlier_answer.answer)
     if not carried and not any(spec.id or spec.needs or spec.priority is not None for spec in specs):
         return
     positions = dict(_created_tasks(step, specs))

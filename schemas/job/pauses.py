@@ -95,5 +95,5 @@ def _pause_until(step: Step, until: int, since: int = 0) -> None:
         closing=job.closing.updated(deadline=moved(job.closing.deadline)),
         pauses=job.pauses.updated(until=until, total_ms=job.pauses.total_ms + length),
     )
-    for state in [one for one in step.tasks.values() if one.status.is_open and 0 < one.deadline < NEVER]:
+    for state in [task for task in step.tasks.values() if task.status.is_open and 0 < task.deadline < NEVER]:
         step.put_task(msgspec.structs.replace(state, deadline=moved(state.deadline)))

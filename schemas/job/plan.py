@@ -59,10 +59,10 @@ def named_paths(tasks: tuple[TaskSpec, ...]) -> tuple[str, ...]:
 
 def field_of(spec: JobSpec, field: str) -> str:
     """Translate a field of the import, such as `paths[2]`, to the field of the job file."""
-    found = _PATHS.match(field)
-    if found is None:
+    match = _PATHS.match(field)
+    if match is None:
         return field
-    path = named_paths(spec.tasks)[int(found[1])]
+    path = named_paths(spec.tasks)[int(match[1])]
     for i, task in enumerate(spec.tasks):
         if path == task.path:
             return f"tasks[{i}].path"
@@ -180,15 +180,15 @@ def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = N
 
 def _begin(step: Step, imported: Imported) -> None:
     specs = planned_tasks(step.spec, imported, step.job.planned)
-    if (bad := unplannable(specs)) is None:
+    if (error := unplannable(specs)) is None:
         if step.spec.plan_only:
             step.ends(JobStatus.SUCCEEDED, f"planned {len(specs)} task{'s' * (len(specs) > 1)}")
         elif not start_preflight(step):
             start_units(step, specs, frozenset(imported.files))
             order_tasks(step, specs)
         return
-    refuse(step, Refusal.of(bad))
-    step.ends(JobStatus.FAILED, bad.reason)
+    refuse(step, Refusal.of(error))
+    step.ends(JobStatus.FAILED, error.reason)
 
 
 def unplannable(tasks: tuple[TaskSpec, ...]) -> BadInput | None:

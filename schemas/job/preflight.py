@@ -21,7 +21,6 @@ def start_preflight(step: Step) -> bool:
 
 
 def is_preflight(work: Work) -> bool:
-    """Return whether this work is a job's preflight."""
     return isinstance(work, CheckWork) and work.is_preflight
 
 
@@ -33,8 +32,8 @@ def preflight_of(job: JobState) -> Checked | None:
 
 def needs_confirmation(job: JobState) -> bool:
     """Return whether a job has ended after its preflight, so that its user can decide to go on unchecked."""
-    found, asks = preflight_of(job), job.spec is not None and job.spec.human.confirms_unchecked
-    return asks and found is not None and found.executed and found.checks_nothing
+    result, asks = preflight_of(job), job.spec is not None and job.spec.human.confirms_unchecked
+    return asks and result is not None and result.executed and result.checks_nothing
 
 
 def _task_id(job: JobState) -> str:

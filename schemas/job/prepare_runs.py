@@ -11,7 +11,7 @@ KEPT_RUNS = 20
 def on_preparing(step: Step, fact: TaskDelayed) -> None:
     """Add a run to the job. A repeated fact counts once."""
     runs, reason = step.job.prepare_runs, fact.reason[:MAX_CAUSE_CHARS]
-    if not any((one.task_id, one.round, one.reason) == (fact.task_id, fact.round, reason) for one in runs):
+    if not any((run.task_id, run.round, run.reason) == (fact.task_id, fact.round, reason) for run in runs):
         number = runs[-1].number + 1 if runs else 1
         run = PrepareRun(number=number, task_id=fact.task_id, round=fact.round, reason=reason)
         step.change(prepare_runs=(*runs, run)[-KEPT_RUNS:])

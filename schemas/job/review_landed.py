@@ -29,8 +29,10 @@ MAX_OBSTACLES = 20
 
 def failures_of(states: Sequence[TaskState]) -> str:
     """Describe the tasks that are not done; empty if all are."""
-    unfinished = (one for one in states if one.status is not TaskStatus.DONE)
-    return "; ".join(one.reason if one.is_stopped else f"{one.task.role}: {one.reason}" for one in unfinished)
+    unfinished = (state for state in states if state.status is not TaskStatus.DONE)
+    return "; ".join(
+        state.reason if state.is_stopped else f"{state.task.role}: {state.reason}" for state in unfinished
+    )
 
 
 class ReviewedFile(Subject):
@@ -85,13 +87,15 @@ class ReviewedFile(Subject):
                 if author.discussion.votes:
                     self.step.put_task(without_votes(author))
             approvals = (
-                one for one in poll.reviews if isinstance(one.result, Reviewed) and one.result.approved
+                review
+                for review in poll.reviews
+                if isinstance(review.result, Reviewed) and review.result.approved
             )
-            self._unit = replace(self._unit, reviewed=min(one.change for one in approvals))
+            self._unit = replace(self._unit, reviewed=min(approval.change for approval in approvals))
 
     @override
     def objections(self, poll: Poll) -> str:
-        votes = (one.result for one in poll.reviews if isinstance(one.result, Reviewed))
+        votes = (review.result for review in poll.reviews if isinstance(review.result, Reviewed))
         comments = "; ".join(comment for vote in votes if not vote.approved for comment in vote.comments)
         return "review: " + (comments or failures_of(poll.reviews) or "no quorum")
 
@@ -242,7 +246,7 @@ class ReviewedFile(Subject):
         step, unit = self.step, self._unit
         task_id = ids.task_id(step.job.job_id, "revert", GIT_ROLE, unit.unit_id, unit.visits + 1)
         if not step.spec.retry.follow_up:  # a follow-up builds on work that was accepted
-            tasks += tuple(one for own in tasks for one in step.tasks[own].task.continues)
+            tasks += tuple(earlier for own in tasks for earlier in step.tasks[own].task.continues)
         work = RevertWork(job_id=step.job.job_id, paths=paths, reason=reason, tasks=tasks)
         step.send_to_service(task_id, work, paths[0], unit.unit_id)
         self._enter(Stage.REVERT, task_id, reason=reason)

@@ -34,7 +34,7 @@ def with_rules(state: TaskState, rules: Sequence[UserMessage]) -> TaskState:
     if not isinstance(work, EditWork):
         goal = "\n\n".join((task.goal, *(str(rule) for rule in rules if str(rule) not in task.goal)))
         return replace(state, task=replace(task, goal=goal))
-    known = {one.text for one in work.messages}
+    known = {message.text for message in work.messages}
     new = (rule for rule in rules if rule.text not in known)
     numbered = (replace(rule, number=number) for number, rule in enumerate(new, task.last_message + 1))
     return replace(state, task=replace(task, work=replace(work, messages=(*work.messages, *numbered))))

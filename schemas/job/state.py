@@ -149,7 +149,6 @@ class Stage(StrEnum):
 
     @property
     def ended(self) -> bool:
-        """Whether the unit has come to its end."""
         return self is Stage.DONE or self is Stage.FAILED
 
 
@@ -255,12 +254,12 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     @property
     def unread(self) -> tuple[UserMessage, ...]:
         """The messages that its agent had not read when its last round ended."""
-        return tuple(one for one in self.task.messages if one.number > self.delivered)
+        return tuple(message for message in self.task.messages if message.number > self.delivered)
 
     @property
     def weakened_tests(self) -> tuple[CheckFinding, ...]:
         """The findings about tests and the check. A campaign names what it has silenced apart."""
-        return tuple(one for one in self.weakened if not one.silences)
+        return tuple(finding for finding in self.weakened if not finding.silences)
 
     @property
     def waits_for_needs(self) -> bool:
@@ -437,7 +436,6 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
     @property
     def rule_texts(self) -> tuple[str, ...]:
-        """The texts of these rules."""
         return tuple(rule.text for rule in self.rules)
 
     @property
@@ -452,7 +450,6 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
     @property
     def has_gate(self) -> bool:
-        """Whether the job's workspace has a gate."""
         return self.imported is not None and self.imported.has_gate
 
     @property

@@ -118,7 +118,6 @@ class Step:
 
     @property
     def spec(self) -> JobSpec:
-        """The job's spec."""
         assert self.job.spec is not None, "a job without a spec is not folded"
         return self.job.spec
 
@@ -440,7 +439,7 @@ def task_for_worker(state: TaskState) -> Task:
 
 def strategies_for(overrides: Sequence[StrategyOverride], path: str) -> tuple[Strategy, ...]:
     """Return the strategies of the first override that matches a file; empty if none does."""
-    return next((one.strategies for one in overrides if matches([one.glob], path)), ())
+    return next((override.strategies for override in overrides if matches([override.glob], path)), ())
 
 
 def more(counts: Mapping[str, int], name: str) -> Mapping[str, int]:

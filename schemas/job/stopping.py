@@ -71,7 +71,7 @@ def end_stopped(step: Step, state: TaskState) -> None:
     reason, task_id, slots = state.control.stop_reason, state.task.task_id, step.job.slots
     step.move(state, TaskEvent.CANCELLED, reason=reason, queued=None, troubles=())
     if task_id in slots.queue:
-        step.change(slots=slots.updated(queue=tuple(one for one in slots.queue if one != task_id)))
+        step.change(slots=slots.updated(queue=tuple(queued for queued in slots.queue if queued != task_id)))
     if kind_of(state.task.work).is_essential:
         step.ends(JobStatus.FAILED, reason)
     advance_held(step, state.author)

@@ -121,13 +121,15 @@ def on_rule(step: Step, added: RuleAdded) -> None:
 def note_missed_rules(step: Step, state: TaskState) -> None:
     """Have a task that lands without a rule get another round, as for any other message."""
     task_id, inbox = state.task.task_id, step.job.inbox
-    if any(one.is_rule for one in state.unread) and task_id not in inbox.addressed:
+    if any(message.is_rule for message in state.unread) and task_id not in inbox.addressed:
         step.change(inbox=inbox.updated(addressed=(*inbox.addressed, task_id)))
 
 
 def deliver_messages(step: Step) -> None:
     """Start another round of each task whose unit has ended without its latest message."""
-    ended = [one for one in step.job.inbox.addressed if step.units[step.tasks[one].unit].stage.ended]
+    ended = [
+        task_id for task_id in step.job.inbox.addressed if step.units[step.tasks[task_id].unit].stage.ended
+    ]
     if not ended or step.job.ends_as is not None:
         return
     _mark_delivered(step, ended)
@@ -146,7 +148,11 @@ def deliver_messages(step: Step) -> None:
 
 def _mark_delivered(step: Step, task_ids: Sequence[str]) -> None:
     inbox = step.job.inbox
-    step.change(inbox=inbox.updated(addressed=tuple(one for one in inbox.addressed if one not in task_ids)))
+    step.change(
+        inbox=inbox.updated(
+            addressed=tuple(task_id for task_id in inbox.addressed if task_id not in task_ids)
+        )
+    )
 
 
 def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
@@ -181,8 +187,10 @@ def give_up_questions(step: Step) -> None:
     """End the tasks that ask, if the job is ending, or has nothing else to do and does not wait."""
     if not step.job.inbox.has_questions:
         return
-    active = (one for one in step.tasks.values() if one.status.is_open and not one.is_blocked)
-    if step.job.ends_as is None and (step.spec.human.waits or any(one.question is None for one in active)):
+    active = (state for state in step.tasks.values() if state.status.is_open and not state.is_blocked)
+    if step.job.ends_as is None and (
+        step.spec.human.waits or any(state.question is None for state in active)
+    ):
         return
     for state in list(step.tasks.values()):
         if state.status is TaskStatus.ASKING:

@@ -40,8 +40,8 @@ def on_command(step: Step, fact: CommandSubmitted) -> None:
     """Apply a command, or refuse it."""
     try:
         outcome = _apply(step, fact)
-    except BadInput as bad:
-        outcome = AnswerSubmission(fact.submission, Refusal.of(bad))
+    except BadInput as error:
+        outcome = AnswerSubmission(fact.submission, Refusal.of(error))
     step.commands.append(outcome)
 
 

@@ -21,7 +21,6 @@ from codeconvoy.schemas.workspace.state import GateState, QueueEntry, RunningChe
 
 
 def enqueue(gate: GateState, entry: QueueEntry) -> GateState:
-    """Add a proposal to the end of the queue."""
     return replace(gate, queue=(*gate.queue, entry))
 
 

@@ -168,10 +168,10 @@ def required_keys(record: ProposalRecord) -> RequiredKeys:
             paths = [listed.path for listed in files]
             return RequiredKeys(frozenset(paths), _names(paths))
         case Close(judged=judged, tasks=tasks):
-            return RequiredKeys(frozenset(one.path for one in judged), rounds=frozenset(tasks), jobs=job)
+            return RequiredKeys(frozenset(file.path for file in judged), rounds=frozenset(tasks), jobs=job)
         case Proposed(edits=edits, carried=carried, reads=reads, earlier=earlier):
             paths = [edit.path for edit in edits]
-            seen = (*reads, *(read.path for read in earlier), *(one.path for one in carried))
+            seen = (*reads, *(read.path for read in earlier), *(file.path for file in carried))
             known = frozenset((*paths, *seen))
             return RequiredKeys(known, _names(paths), task, job)
         case _:
@@ -263,8 +263,8 @@ def _on_proposed(
         if proposed.dequeues != NOT_QUEUED:
             return _merge_again(workspace, record, known, proposed)
         return _on_conflict(workspace, record, known, proposed, offset)
-    except BadInput as bad:
-        return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(bad)))
+    except BadInput as error:
+        return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(error)))
 
 
 def _question(
@@ -473,7 +473,7 @@ def _merge_again(
     """Return a queued proposal to its strategies, because it conflicts with changes that have passed it."""
     earlier, strategies = known.conflict, strategies_of(workspace, proposed)
     if earlier is not None and earlier.merge.number >= MAX_MERGES:
-        strategies = tuple(one for one in strategies if one not in IN_WORKERS)
+        strategies = tuple(strategy for strategy in strategies if strategy not in IN_WORKERS)
     conflict = Conflict(
         proposal=earlier.proposal if earlier else known.queued,
         merge=earlier.merge if earlier else _NO_TRY,
@@ -508,8 +508,8 @@ def _on_conflict(
     if conflict is None or proposed.merge != conflict.merge:
         return workspace, IGNORED
     if proposed.merge.strategy is Strategy.LAST_WRITER_WINS:
-        tried = {one.strategy for one in conflict.tried}
-        left = tuple(one for one in strategies_of(workspace, proposed) if one not in tried)
+        tried = {attempt.strategy for attempt in conflict.tried}
+        left = tuple(strategy for strategy in strategies_of(workspace, proposed) if strategy not in tried)
         reason = f"may not replace what has changed meanwhile: {', '.join(moved[:5])}"
         after = msgspec.structs.replace(conflict, files=moved, next=left)
         return _fail_strategy(workspace, record, known, after, reason)
@@ -623,7 +623,7 @@ def _close(workspace: Workspace, job_id: str, close: Close, end: JobEnd) -> tupl
     """End a job, unless a file that its reviews and tests judged has changed since."""
     if close.number < end.number:
         return workspace, IGNORED
-    moved = tuple(one.path for one in close.judged if workspace.file(one.path).change > one.snapshot)
+    moved = tuple(file.path for file in close.judged if workspace.file(file.path).change > file.snapshot)
     if moved:
         answer = _answer(
             workspace, AnswerKind.SENT_BACK, f"changed since they were judged: {', '.join(moved[:5])}"
@@ -635,5 +635,7 @@ def _close(workspace: Workspace, job_id: str, close: Close, end: JobEnd) -> tupl
     jobs = workspace.jobs.updated({job_id: JobEnd(number=close.number, answer=answer)})
     own = (task for task in close.tasks if task in workspace.rounds)
     rounds = workspace.rounds.updated({t: None for t in own if workspace.round(t).job_id == job_id})
-    left = gate.dequeue(workspace.gate, {one.task_id for one in workspace.gate.queue if one.job_id == job_id})
+    left = gate.dequeue(
+        workspace.gate, {entry.task_id for entry in workspace.gate.queue if entry.job_id == job_id}
+    )
     return msgspec.structs.replace(workspace, jobs=jobs, rounds=rounds, gate=left), Verdict(answer)

@@ -78,15 +78,15 @@ def _check(path: str, level: str, other: Spelling, names: Names) -> None:
 
 
 def _is_live(names: Names, path: str) -> bool:
-    return any(one.path == path and one.files for one in names.get(folded(path)) or ())
+    return any(name.path == path and name.files for name in names.get(folded(path)) or ())
 
 
 def count_name(names: Names, path: str, more: int) -> None:
     """Count a file that was added (1) or deleted (-1), at every level of its path."""
     for level in levels(path):
         key = folded(level)
-        found = {one.path: one for one in names.get(key) or ()}
-        before = found.get(level)
+        by_path = {name.path: name for name in names.get(key) or ()}
+        before = by_path.get(level)
         files = (before.files if before else 0) + more
-        found[level] = Spelling(level, files, level == path and files > 0)
-        names.put(key, tuple(found.values()))
+        by_path[level] = Spelling(level, files, level == path and files > 0)
+        names.put(key, tuple(by_path.values()))

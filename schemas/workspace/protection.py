@@ -40,7 +40,7 @@ def check_protected(proposed: Proposed) -> None:
 
 def silenced_names(proposed: Proposed) -> str:
     """List the ways in which a proposal silences a campaign's finder; empty if it has none."""
-    return first_names([str(one) for one in proposed.weakened if one.silences], _MAX_NAMED)
+    return first_names([str(finding) for finding in proposed.weakened if finding.silences], _MAX_NAMED)
 
 
 def check_silencing(proposed: Proposed) -> None:

@@ -52,7 +52,7 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
     if not campaign.start and not campaign.left:
         return status, "; ".join(filter(None, (reason or "the finder lists no problem", earlier)))
     counts = describe_left(campaign.start, campaign.left)
-    silenced = count_silenced(one for state in step.tasks.values() for one in state.weakened)
+    silenced = count_silenced(finding for state in step.tasks.values() for finding in state.weakened)
     parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), earlier, reason)
     status = JobStatus.PARTIAL if status is JobStatus.BUDGET_EXHAUSTED else status
     return status, "; ".join(filter(None, parts))
@@ -61,7 +61,7 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
 def _why_left(step: Step) -> str:
     campaign = step.job.campaign
     stopped = why_stopped(step.spec, campaign)
-    first = next((one for one in campaign.examples if one.task_id in step.tasks), None)
+    first = next((example for example in campaign.examples if example.task_id in step.tasks), None)
     if first is None:
         return stopped
     why = " ".join(why_unfixed(step.tasks[first.task_id]).split())[:MAX_CAUSE_CHARS]

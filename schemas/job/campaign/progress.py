@@ -103,5 +103,5 @@ def with_point(curve: tuple[CountPoint, ...], point: CountPoint) -> tuple[CountP
     if len(curve) <= MAX_POINTS:
         return curve
     span = curve[-1].at - curve[0].at + 1
-    slices = {(one.at - curve[0].at) * (MAX_POINTS // 2) // span: one for one in curve[1:]}
+    slices = {(sample.at - curve[0].at) * (MAX_POINTS // 2) // span: sample for sample in curve[1:]}
     return curve[0], *slices.values()

@@ -98,7 +98,7 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             resisting=found.resisting,
             # A worker that reports more work and hands out none would be asked for ever.
             has_more=found.has_more and bool(found.shares or not work.demand.tasks),
-            failed=tuple(one for one in campaign.failed if one.task_id not in settled),
+            failed=tuple(attempt for attempt in campaign.failed if attempt.task_id not in settled),
             ended_at_fall=campaign.seen_ended if has_advanced else campaign.ended_at_fall,
             stops=(campaign.stops + (found.stop,) * is_new_stop)[-REMEMBERED_STOPS:],
         )
@@ -112,7 +112,7 @@ def why_stopped(spec: JobSpec, campaign: Campaign) -> str:
     """Return why a campaign starts no further task; empty if it may. An open task may still change that."""
     if campaign.idle_tasks >= IDLE_TASKS + 2 * agents_of(spec):
         return f"the last {count_of(campaign.idle_tasks, 'task')} made no progress"
-    if sum(len(one.keys) for one in campaign.failed) >= MAX_KEYS:
+    if sum(len(attempt.keys) for attempt in campaign.failed) >= MAX_KEYS:
         return f"tasks have failed on {MAX_KEYS:,} problems"
     return f"a job has at most {MAX_TASKS:,} tasks" if campaign.started >= MAX_TASKS else ""
 
@@ -128,9 +128,9 @@ def _is_pilot_over(step: Step) -> bool:
 def _free_agents(step: Step) -> int:
     """Return the number of tasks that may start now."""
     spec, campaign, agents = step.spec, step.job.campaign, agents_of(step.spec)
-    if why_stopped(spec, campaign) or sum(len(one.attempt.keys) for one in campaign.open) >= MAX_KEYS:
+    if why_stopped(spec, campaign) or sum(len(share.attempt.keys) for share in campaign.open) >= MAX_KEYS:
         return 0
-    statuses = [step.tasks[one.attempt.task_id].status for one in campaign.open]
+    statuses = [step.tasks[share.attempt.task_id].status for share in campaign.open]
     working = sum(status not in _WITHOUT_AGENT for status in statuses)
     # Tasks that wait for the gate grow stale, so they are limited too. A single agent builds on its own work.
     most_open = 2 * agents if agents > 1 else 1
@@ -150,7 +150,7 @@ def _ask_finder(step: Step, tasks: int) -> None:
 def demand_of(step: Step, tasks: int) -> Demand:
     """Return the request for so many tasks."""
     campaign = step.job.campaign
-    quotas = (step.tasks[one.attempt.task_id].task.terms.quota for one in campaign.open)
+    quotas = (step.tasks[share.attempt.task_id].task.terms.quota for share in campaign.open)
     return Demand(
         tasks=tasks,
         claims=tuple(claim for quota in quotas if quota is not None for claim in quota.claims),

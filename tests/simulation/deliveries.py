@@ -30,7 +30,7 @@ class Ending(Enum):
     """How a call ended."""
 
     RESULT = auto()
-    OUTAGE_ERRORS = auto()
+    AWAY = auto()
     FAILED = auto()
     UNREADABLE = auto()
     """A later version may be able to read it: its partition stops."""
@@ -168,7 +168,7 @@ class Deliveries:
 
     def _is_reason(self, before: Run) -> bool:
         """Whether what became of a call that has ended is a reason for another one."""
-        if not before.is_claimed or before.ending in (Ending.OUTAGE_ERRORS, Ending.UNREADABLE):
+        if not before.is_claimed or before.ending in (Ending.AWAY, Ending.UNREADABLE):
             return True
         if before.engine.process.dead or before.engine.is_closed or self._is_lost(before):
             return True
@@ -225,7 +225,7 @@ class RecordingHandler:
             ending = Ending.CANCELLED if run.is_cancelled else Ending.RESULT
             return outputs
         except OUTAGE_ERRORS:
-            ending = Ending.OUTAGE_ERRORS
+            ending = Ending.AWAY
             raise
         except Exception as error:
             unreadable = isinstance(error, Undecodable) and not error.is_garbage

@@ -130,7 +130,7 @@ def match(
         raise BadInput("exclude", "it excludes every file that the globs match", "Narrow it")
     wanted = dict.fromkeys(matched, "") | named
     if len(wanted) > MAX_FILES_PER_JOB:
-        reason = f"{len(wanted)} files exceed the limit of {MAX_FILES_PER_JOB}"
+        reason = f"{len(wanted)} files are selected, more than {MAX_FILES_PER_JOB}"
         raise BadInput("files", reason, "Narrow the globs, or make several jobs of it")
     return dict(sorted(wanted.items()))
 

@@ -313,7 +313,7 @@ def test_failed_jobs_of_one_name_share_a_message(stub):
 @pytest.mark.parametrize(
     ("refused", "left", "named"),
     [
-        (["/check-runs"], "review line conversation status tests", "other apps"),
+        (["/check-runs"], "review line conversation status tests", "apps other"),
         (["/check-runs", "/actions/"], "review line conversation status", "jobs of GitHub Actions"),
         (["/status$"], "review line conversation tests", "commit statuses"),
         (["/issues/1/comments"], "review line status tests", "conversation"),

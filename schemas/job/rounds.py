@@ -261,7 +261,7 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
     """Have a proposal reworked on the newest files: by its author or, with no round left, by a person."""
     of_file = strategies_for(step.spec.overrides, state.task.subject) or step.spec.strategies
     listed = of_file if answer.stale else answer.strategies
-    tried = "".join(f"\n{attempt.strategy}: {attempt.reason}" for attempt in answer.tried)
+    tried = "".join(f"\n{one.strategy}: {one.reason}" for one in answer.tried)
     if answer.stale and step.can_retry(state):
         step.send_again(state, answer.reason)
     elif listed[:1] == (Strategy.REWORK,) and step.can_retry(state):

@@ -1,7 +1,7 @@
 """Decodes the records of a log, each under its own key.
 
-A log's records are folded under their keys. One that is about another workspace, file or job than its key
-says would be folded into a stranger's state: it is as unreadable as garbage.
+A log's records are folded under their keys. A record whose value names a different workspace, file or job
+than its key would be folded into the wrong state, so it is treated as undecodable.
 """
 
 from collections.abc import Iterable, Iterator
@@ -28,7 +28,9 @@ def decoded(codec: Codec, record: Record, kind: type[R]) -> R:
     value = codec.decode(record.value, kind)
     own = key_of(value)
     if own != record.key:
-        raise Undecodable(Flaw.WRONG_TYPES, f"its key is {record.key[:200]!r}, and it is about {own[:200]!r}")
+        raise Undecodable(
+            Flaw.WRONG_TYPES, f"its key is {record.key[:200]!r}, but its value belongs to {own[:200]!r}"
+        )
     return value
 
 
@@ -61,7 +63,6 @@ class ReadAhead(Generic[R]):
 
 
 def key_of(value: ProposalRecord | StoredResult | Event | JobFact) -> str:
-    """Return the key under which a record is written."""
     match value:
         case ProposalRecord(workspace=workspace):
             return workspace

@@ -7,6 +7,7 @@ import msgspec
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy, Tried
 from codeconvoy.schemas.findings import CheckFinding
+from codeconvoy.schemas.reasons import FailedTests
 
 
 class AnswerKind(StrEnum):
@@ -64,7 +65,7 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     held: int = -1
     """The offset of the held proposal on `proposals`; -1 in other answers."""
     check_cause: str = ""
-    """The tests that fail in `check_output`, or its first error; empty in old records."""
+    """The tests that fail in the check, or its first error; empty in old records."""
     weakened: tuple[CheckFinding, ...] = ()
     """The ways in which the proposal weakens tests or the check, if it has landed or is sent back for
     that."""
@@ -72,3 +73,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """See `CheckFailed.misses_quota`."""
     changed_tests: tuple[str, ...] = ()
     """See `Proposed.changed_tests`; set if the proposal has landed."""
+    failed_tests: FailedTests | None = None
+    """The tests that `check_cause` names, if any."""

@@ -4,6 +4,7 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.services import ServiceSpec
 
 FLAKY_CHECK = "the check has failed and then passed on the same files"
@@ -86,6 +87,8 @@ class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The tests that fail, or the first error."""
     misses_quota: bool = False
     """A campaign's finder has sent the proposal back, not the check. `cause` is then the whole reason."""
+    failed_tests: FailedTests | None = None
+    """The tests that `cause` names, if any."""
 
 
 class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):

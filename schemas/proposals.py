@@ -24,6 +24,7 @@ from codeconvoy.schemas.merge_rules import needs_check
 from codeconvoy.schemas.named_checks import (
     ProjectCheck,
 )
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.votes import Approval, HeldProposal
 
@@ -243,6 +244,10 @@ class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """The mistake in the job that keeps the round from being done."""
     usage: Usage | None = None
     """What the model calls of a failed round have cost."""
+    check_cause: str = ""
+    """The tests that fail, or the first error, if the round has failed because of the check."""
+    failed_tests: FailedTests | None = None
+    """The tests that `check_cause` names, if any."""
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):

@@ -44,11 +44,14 @@ class Ballot(_Part, frozen=True, kw_only=True):
         comments = self.comments[:limit] + _CUT * (len(self.comments) > limit)
         return msgspec.structs.replace(self, comments=comments)
 
+    @property
+    def title(self) -> str:
+        return f"arbiter {self.voter}" if self.is_arbiter else self.voter
+
     def __str__(self) -> str:
         """Format the ballot, such as `codex rejected: the last page is lost`."""
         verb = {True: "approved", False: "rejected", None: "did not vote"}[self.approved]
-        voter = f"arbiter {self.voter}" if self.is_arbiter else self.voter
-        return f"{voter} {verb}: {self.comments}" if self.comments else f"{voter} {verb}"
+        return f"{self.title} {verb}: {self.comments}" if self.comments else f"{self.title} {verb}"
 
 
 class Approval(_Part, frozen=True, kw_only=True):

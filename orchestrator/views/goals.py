@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.views.agent_phrases import describe_answer, describe_step
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.sentences import describe_answer, describe_step, sentence
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import first_line, short_goal
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job.escalation import taking_over
 from codeconvoy.schemas.job.state import JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.reasons import TakenOver, short_form
 
 
 class GoalState(StrEnum):
@@ -132,16 +132,15 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
         return _waiting_standing(author, wait)
     if author.activity and author.activity.repeats:
         return GoalState.WORKING, describe_loop(author.activity)
-    if (earlier := state.control.escalated_from) and state.reason.startswith(taking_over(earlier)):
-        why = sentence(state.reason.removeprefix(taking_over(earlier)))
-        return GoalState.SENT_BACK, f"{state.task.role} takes over: {why}"
+    if isinstance(state.why, TakenOver):
+        return GoalState.SENT_BACK, f"{state.task.role} takes over: {short_form(state.why)}"
     if state.strategy is Strategy.REWORK:
         return GoalState.SENT_BACK, "sent back: it conflicts with other work"
     if state.reason:
         has_failed = any(trouble.reason == state.reason for trouble in state.troubles)
         return (
             GoalState.SENT_BACK,
-            f"{'trying again' if has_failed else 'sent back'}: {sentence(state.reason)}",
+            f"{'trying again' if has_failed else 'sent back'}: {short_form(state.why)}",
         )
     return GoalState.WORKING, describe_step(author.activity.step if author.activity else "") or "working"
 
@@ -149,7 +148,7 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
 def _describe_help(helping: Sequence[TaskView]) -> str:
     for task in helping:
         if task.wait is not None and task.wait.cause in (WaitCause.OUTAGE, WaitCause.MODEL):
-            return f"{task.state.task.role} is delayed: {sentence(task.wait.reason)}"
+            return f"{task.state.task.role} is delayed: {short_form(task.wait.reason)}"
     roles = ", ".join(dict.fromkeys(task.state.task.role for task in helping))
     return _HELPING.get(kind_of(helping[0].state.task.work).label, "with {roles}").format(roles=roles)
 
@@ -164,7 +163,7 @@ def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
         case WaitCause.REVIEW:
             return GoalState.LANDING, "in review"
         case WaitCause.OUTAGE | WaitCause.MODEL:
-            return GoalState.WORKING, f"delayed: {sentence(wait.reason)}"
+            return GoalState.WORKING, f"delayed: {short_form(wait.reason)}"
         case WaitCause.STOP:
             return (
                 GoalState.WORKING,
@@ -177,7 +176,7 @@ def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
 def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
     unfinished = next((task for task in authors if task.state.status is not TaskStatus.DONE), None)
     if unit.stage is not Stage.DONE and unfinished is not None:
-        status, reason = unfinished.state.status, sentence(unfinished.state.reason or unfinished.trouble)
+        status, reason = unfinished.state.status, short_form(unfinished.state.why or unfinished.trouble)
         if status is TaskStatus.FAILED:
             return GoalState.FAILED, f"failed: {reason}"
         if unfinished.state.is_stopped:
@@ -185,7 +184,7 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
         word = "skipped" if status is TaskStatus.SKIPPED else "stopped"
         return GoalState.STOPPED, f"{word}: {reason}" if reason else word
     if unit.stage is Stage.FAILED:
-        return GoalState.FAILED, f"failed: {sentence(unit.reason)}"
+        return GoalState.FAILED, f"failed: {short_form(unit.reason)}"
     if unit.stage not in (Stage.DONE, Stage.GENERATE):
         return GoalState.STOPPED, "stopped before its reviews and tests had ended"
     if not (changed := {path for task in authors for path in task.state.changed}):

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.reasons import Reason, TakenOver
 
 
 def can_escalate(step: Step, state: TaskState) -> bool:
@@ -16,7 +17,7 @@ def can_escalate(step: Step, state: TaskState) -> bool:
     return is_wanted and kind_of(state.task.work).takes_messages and not state.is_stopped
 
 
-def escalate(step: Step, state: TaskState, reason: str) -> bool:
+def escalate(step: Step, state: TaskState, reason: Reason) -> bool:
     """Dispatch a task to the stronger role, with all rounds again. Return whether it could be escalated."""
     if not can_escalate(step, state):
         return False
@@ -28,14 +29,9 @@ def escalate(step: Step, state: TaskState, reason: str) -> bool:
         extra_rounds=state.extra_rounds.updated(free=task.round - is_held, overtaken=0),
         troubles=(),
     )
-    feedback = taking_over(task.role) + reason
+    feedback = TakenOver(task.role, reason)
     if is_held:
         step.resume(state, feedback)
     else:
         step.send_again(state, feedback)
     return True
-
-
-def taking_over(role: str) -> str:
-    """Return the words with which the stronger agent gets the reason why `role` has failed."""
-    return f"The agent {role} has failed at this task, and you take over its work. The reason: "

@@ -11,6 +11,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, TaskEvent, TaskS
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import JobMode, JobSpec
+from codeconvoy.schemas.reasons import FailsAtGate, Reason
 from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
 
 _CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst|txt))?: ")
@@ -83,13 +84,12 @@ def _ask_gate(step: Step, queued: Queued) -> None:
     step.commands.append(Dispatch(gate_task(step.spec.workspace, step.job.job_id, queued)))
 
 
-def check_feedback(answer: Answer, *, is_final: bool) -> str:
+def check_feedback(answer: Answer, *, is_final: bool) -> Reason:
     """Explain why the gate has sent a proposal back: to its author or, more briefly, to the job's user."""
     output = last_lines(answer.check_output, MAX_REASON_CHARS // 2) if is_final else answer.check_output
     if answer.misses_quota:
         return f"{answer.check_cause}\n{output}"
-    cause = f" {answer.check_cause}" if answer.check_cause else ""
-    return f"the check fails once this change is combined with all that has landed:{cause}\n{output}"
+    return FailsAtGate(answer.check_cause, answer.failed_tests, output)
 
 
 def conflict_advice(state: TaskState, answer: Answer) -> str:

@@ -18,6 +18,7 @@ from codeconvoy.schemas.job.earlier_votes import veto_in, with_discussion
 from codeconvoy.schemas.job.state import Stage, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.voting import ask_arbiter, ballots_of
+from codeconvoy.schemas.reasons import Reason
 from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.votes import Ballot, Decision, decide
 
@@ -72,7 +73,7 @@ class Subject(ABC):
         """Keep what later stages and later reviews need to know of a vote."""
 
     @abstractmethod
-    def objections(self, poll: Poll) -> str:
+    def objections(self, poll: Poll) -> Reason:
         """Explain why a vote has not accepted the change."""
 
     @abstractmethod
@@ -96,11 +97,11 @@ class Subject(ABC):
         """End the review of a change that has passed all stages."""
 
     @abstractmethod
-    def reject(self, feedback: str) -> None:
+    def reject(self, feedback: Reason) -> None:
         """Send the change back to its author, or discard it if the author has no round left."""
 
     @abstractmethod
-    def discard(self, reason: str) -> None:
+    def discard(self, reason: Reason) -> None:
         """End the review, and keep the change out of the job's result."""
 
 

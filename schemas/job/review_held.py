@@ -21,8 +21,8 @@ from codeconvoy.schemas.job.parts import Acceptance
 from codeconvoy.schemas.job.review import Poll, ReviewPanel, Subject, continue_review, start_review
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import RUNNER_ROLE, Stage, TaskEvent, TaskState, TaskStatus
-from codeconvoy.schemas.job.step import MAX_FEEDBACK_CHARS, MAX_OVERTAKEN, Dispatch, Step, task_for_worker
-from codeconvoy.schemas.job.voting import objections_in
+from codeconvoy.schemas.job.step import MAX_OVERTAKEN, Dispatch, Step, task_for_worker
+from codeconvoy.schemas.reasons import MAX_FEEDBACK_CHARS, FailsWithNewTests, NotApproved, Reason
 from codeconvoy.schemas.results import Tested, Worked
 from codeconvoy.schemas.tasks import (
     AddedTests,
@@ -154,16 +154,13 @@ class ReviewedProposal(Subject):
         elif result.outcome == "not_executed":
             self._discard_untested(result.cause)
         elif result.outcome == "regressed":
-            self.reject(
-                f"The check fails with the tests that {tester} has added: {result.cause}\n"
-                f"Correct the code. Change a test only if it contradicts the task.\n\n{result.detail}"
-            )
+            self.reject(FailsWithNewTests(tester, result.cause, result.detail))
         else:
             return True
         return False
 
     def _discard_untested(self, cause: str) -> None:
-        self.discard(f"the change could not be tested: {cause}")
+        self.discard(f"the change could not be tested: {cause}"[:MAX_FEEDBACK_CHARS])
 
     # Votes --------------------------------------------------------------------------------------
 
@@ -187,11 +184,11 @@ class ReviewedProposal(Subject):
         self._author, self._ballots = with_votes(self.step.job, self._author, poll.ballots), poll.ballots
 
     @override
-    def objections(self, poll: Poll) -> str:
+    def objections(self, poll: Poll) -> Reason:
         if poll.decision is Decision.REJECTED:
-            return f"The reviewers rejected the change. {objections_in(poll.ballots)}"
+            return NotApproved(poll.ballots, is_rejected=True)
         ballots = (*poll.ballots, poll.veto) if poll.veto else poll.ballots
-        return f"the change was not approved: {objections_in(ballots)}"
+        return NotApproved(ballots, is_rejected=False)
 
     # Outcomes -----------------------------------------------------------------------------------
 
@@ -217,19 +214,18 @@ class ReviewedProposal(Subject):
         step.commands.append(Dispatch(task_for_worker(released)))
 
     @override
-    def reject(self, feedback: str) -> None:
-        feedback = feedback[:MAX_FEEDBACK_CHARS]
+    def reject(self, feedback: Reason) -> None:
         if self._author.task.round <= self.step.last_round(self._author):
             self.step.resume(self._author, feedback)
         elif not escalate(self.step, self._author, feedback):
-            self._change_work(feedback=(feedback,))  # `convoy retry` passes it on
+            self._change_work(feedback=(str(feedback),))  # `convoy retry` passes it on
             self.discard(feedback)
 
     @override
-    def discard(self, reason: str) -> None:
+    def discard(self, reason: Reason) -> None:
         # The author's open round was never dispatched, so it needs no void.
         event = TaskEvent.FAILED if self.step.job.ends_as is None else TaskEvent.CANCELLED
-        self.step.move(self._author, event, reason=reason[:MAX_FEEDBACK_CHARS])
+        self.step.move(self._author, event, reason=reason)
         advance(self.step, self._author.unit)
 
     def _change_work(self, **fields: object) -> None:

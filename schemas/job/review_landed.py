@@ -16,6 +16,7 @@ from codeconvoy.schemas.job.escalation import escalate
 from codeconvoy.schemas.job.review import Poll, ReviewPanel, Subject
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step, more
+from codeconvoy.schemas.reasons import Reason
 from codeconvoy.schemas.results import Reviewed, Tested, Worked
 from codeconvoy.schemas.tasks import RevertWork, ReviewWork, RunWork, TestWork
 from codeconvoy.schemas.votes import Decision
@@ -209,16 +210,16 @@ class ReviewedFile(Subject):
         self.step.put_unit(self._unit, stage=stage, reason=failures or self._note or self._unit.untested)
 
     @override
-    def reject(self, feedback: str) -> None:
+    def reject(self, feedback: Reason) -> None:
         if self.step.can_retry(author := self._last_author):
             self.step.send_again(author, feedback)
         elif not escalate(self.step, author, feedback):
             self.discard(feedback)
             return
-        self._enter(Stage.GENERATE, author.task.task_id, reason=feedback)
+        self._enter(Stage.GENERATE, author.task.task_id, reason=str(feedback))
 
     @override
-    def discard(self, reason: str) -> None:
+    def discard(self, reason: Reason) -> None:
         step, unit = self.step, self._unit
         own = tuple(filter(None, (*unit.authors, unit.tester)))
         changed = dict.fromkeys(path for task_id in own for path in step.tasks[task_id].changed)
@@ -227,9 +228,9 @@ class ReviewedFile(Subject):
             other = step.units[path]
             step.put_unit(other, left=other.left + own)
         if paths := tuple(path for path in changed if path not in apart):
-            self._revert(own + unit.left, paths, reason)
+            self._revert(own + unit.left, paths, str(reason))
         else:
-            self._fail(reason)
+            self._fail(str(reason))
 
     def _has_own_review(self, path: str) -> bool:
         """Return whether another file is reviewed as a unit, which needs a change by that unit's authors."""

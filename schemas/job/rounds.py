@@ -28,6 +28,7 @@ from codeconvoy.schemas.job_facts import (
     JobStatus,
     RoundAnswered,
 )
+from codeconvoy.schemas.reasons import FailsInCheckout, InSeveralRounds, Reason, StaleReads
 from codeconvoy.schemas.results import (
     Asked,
     Checked,
@@ -246,7 +247,7 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
     if answer.kind is AnswerKind.VOID and state.status is not TaskStatus.VOIDED:
         state = step.trouble(state, answer.reason)
     if step.job.ends_as is not None or not kind_of(state.task.work).is_authored:
-        _try_again(step, state, answer.reason, answer)
+        _try_again(step, state, _reason_in(answer), answer)
     elif state.waits_for_person:
         _on_person_answered(step, state, answer)
     elif state.strategy is Strategy.LAST_WRITER_WINS:
@@ -254,39 +255,52 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
     elif answer.kind is AnswerKind.SENT_BACK:
         _on_sent_back(step, state, answer)
     else:
-        _try_again(step, state, answer.reason, answer)
+        _try_again(step, state, _reason_in(answer), answer)
 
 
 def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
     """Have a proposal reworked on the newest files: by its author or, with no round left, by a person."""
     of_file = strategies_for(step.spec.overrides, state.task.subject) or step.spec.strategies
     listed = of_file if answer.stale else answer.strategies
-    tried = "".join(f"\n{one.strategy}: {one.reason}" for one in answer.tried)
     if answer.stale and step.can_retry(state):
-        step.send_again(state, answer.reason)
+        step.send_again(state, _reason_in(answer))
     elif listed[:1] == (Strategy.REWORK,) and step.can_retry(state):
         if state.strategy is Strategy.REWORK:  # others have landed during the rework: not the author's fault
             state = _overtaken(state)
         state = msgspec.structs.replace(state, conflict=state.conflict.updated(after_rework=listed[1:]))
-        step.send_again(state, answer.reason + tried, Strategy.REWORK)
+        step.send_again(state, _with_attempts(answer), Strategy.REWORK)
     elif Strategy.HUMAN in listed:
-        step.ask_person(state, answer.reason + tried + conflict_advice(state, answer))
+        step.ask_person(state, _with_attempts(answer, conflict_advice(state, answer)))
     else:
-        _fail(step, state, answer.reason + tried + conflict_advice(state, answer))
+        _fail(step, state, _with_attempts(answer, conflict_advice(state, answer)))
+
+
+def _reason_in(answer: Answer) -> Reason:
+    if answer.kind is AnswerKind.SENT_BACK and answer.stale:
+        return StaleReads(answer.stale, answer.reason)
+    if answer.kind is AnswerKind.VOID and answer.check_cause:
+        return FailsInCheckout(answer.check_cause, answer.failed_tests, answer.reason)
+    return answer.reason
+
+
+def _with_attempts(answer: Answer, advice: str = "") -> Reason:
+    """Return the reason in an answer, followed by the strategies that have failed."""
+    attempts = "".join(f"\n{tried.strategy}: {tried.reason}" for tried in answer.tried)
+    return answer.reason + attempts + advice if attempts or advice else _reason_in(answer)
 
 
 def _on_person_answered(step: Step, state: TaskState, answer: Answer) -> None:
     """Ask again if a person's proposal did not land. If nobody answered in time, apply the default."""
     is_late = state.status is TaskStatus.VOIDED
     if answer.kind is not AnswerKind.VOID:
-        step.ask_person(state, answer.reason)
+        step.ask_person(state, _reason_in(answer))
     elif is_late and step.spec.human.default is Strategy.LAST_WRITER_WINS and state.former is not None:
         step.send_again(state, answer.reason, Strategy.LAST_WRITER_WINS)
     else:
         _fail(step, state, answer.reason)
 
 
-def _try_again(step: Step, state: TaskState, reason: str, answer: Answer | None = None) -> None:
+def _try_again(step: Step, state: TaskState, reason: Reason, answer: Answer | None = None) -> None:
     """Begin the next round of a task, if that may help and there is one left."""
     if answer is not None and answer.kind is AnswerKind.SENT_BACK and kind_of(state.task.work).is_judgement:
         step.count(stale=1)
@@ -299,8 +313,8 @@ def _try_again(step: Step, state: TaskState, reason: str, answer: Answer | None 
         if step.job.ends_as is None and Strategy.HUMAN in state.conflict.after_rework:
             step.ask_person(state, reason)
             return
-    rounds = state.troubles[-1].rounds if state.troubles and state.troubles[-1].reason == reason else 1
-    _fail(step, state, f"in {rounds} rounds: {reason}" if rounds > 1 else reason)
+    rounds = state.troubles[-1].rounds if state.troubles and state.troubles[-1].reason == str(reason) else 1
+    _fail(step, state, InSeveralRounds(rounds, reason) if rounds > 1 else reason)
 
 
 def _overtaken(state: TaskState) -> TaskState:
@@ -323,7 +337,7 @@ def _may_help(state: TaskState, answer: Answer) -> bool:
             return True
 
 
-def _fail(step: Step, state: TaskState, reason: str) -> None:
+def _fail(step: Step, state: TaskState, reason: Reason) -> None:
     if state.is_stopped:
         end_stopped(step, state)
         return
@@ -332,5 +346,5 @@ def _fail(step: Step, state: TaskState, reason: str) -> None:
     has_given_up = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
     step.move(state, TaskEvent.CANCELLED if has_given_up else TaskEvent.FAILED, reason=reason)
     if kind_of(state.task.work).is_essential:
-        step.ends(JobStatus.FAILED, reason)
+        step.ends(JobStatus.FAILED, str(reason))
     advance(step, state.unit)

@@ -25,6 +25,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.reasons import CodedReason, Reason
 from codeconvoy.schemas.results import Imported, Overlap, Planned, Published, Result
 from codeconvoy.schemas.tasks import EarlierProposal, Task
 from codeconvoy.schemas.votes import PERSON
@@ -188,6 +189,8 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     """The causes that have delayed the task, the latest last."""
     reason: str = ""
     """The reason why the latest round was given up, or did not land."""
+    coded_reason: CodedReason | None = None
+    """The code and values of `reason`, if it has any. `Step.move` sets both."""
 
     result: Result | None = None
     former: EarlierProposal | None = None
@@ -216,6 +219,11 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     conversation: parts.ConversationState = parts.ConversationState()
     extra_rounds: parts.ExtraRounds = parts.ExtraRounds()
     control: parts.TaskControl = parts.TaskControl()
+
+    @property
+    def why(self) -> Reason:
+        """The `reason`, with its code if it has one."""
+        return self.coded_reason or self.reason
 
     @property
     def is_stopped(self) -> bool:

@@ -31,13 +31,13 @@ from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
+from codeconvoy.schemas.reasons import MAX_FEEDBACK_CHARS, Reason
 from codeconvoy.schemas.tasks import MergeWork, ReleaseWork, Task, Work
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.votes import Ballot
 
 MAX_FEEDBACK = 5
-MAX_FEEDBACK_CHARS = 20_000
-"""The number and length of the reasons that a task carries. The task must fit into a record."""
+"""The number of reasons that a task carries. The task must fit into a record."""
 MAX_END_CHARS = 10_000
 """The length of the reason that a job ends with, which goes into its last fact."""
 MAX_OVERTAKEN = 8
@@ -183,7 +183,9 @@ class Step:
         self.change(turns={**turns, task.role: turn + 1})
         return turn
 
-    def move(self, state: TaskState, event: TaskEvent, **fields: Any) -> TaskState | None:
+    def move(
+        self, state: TaskState, event: TaskEvent, reason: Reason | None = None, **fields: Any
+    ) -> TaskState | None:
         """Apply `TRANSITIONS` to a task, and replace these fields. Return None if the event is ignored.
 
         If the task is open afterwards, it gets a new deadline.
@@ -191,6 +193,8 @@ class Step:
         status = TRANSITIONS.get((state.status, event))
         if status is None:
             return None
+        if reason is not None:
+            fields.update(reason=str(reason), coded_reason=None if isinstance(reason, str) else reason)
         deadline = NEVER if status in _WAITS_FOR_TASKS else self.no_deadline_yet if status.is_open else 0
         moved = msgspec.structs.replace(state, status=status, deadline=deadline, **fields)
         self.put_task(moved)
@@ -266,7 +270,7 @@ class Step:
         """Dispatch the first round of a task to the service role that handles its kind."""
         self.send(task_id, kind_of(work).role, path, work, unit=unit)
 
-    def send_again(self, state: TaskState, why: str | None, strategy: Strategy | None = None) -> None:
+    def send_again(self, state: TaskState, why: Reason | None, strategy: Strategy | None = None) -> None:
         """Dispatch the next round of a task: with the reason why it is needed or, if None, for messages."""
         self._dispatch_round(_in_next_round(state), why, strategy)
 
@@ -288,7 +292,7 @@ class Step:
         assert suspended is not None, f"a task that is {state.status} can't be suspended"
         return suspended
 
-    def resume(self, state: TaskState, feedback: str | None = None) -> None:
+    def resume(self, state: TaskState, feedback: Reason | None = None) -> None:
         """Dispatch the round in which a task is suspended. Its agent sees what has landed in the meantime."""
         if state.suspended_by is not TaskEvent.BLOCKED:
             self._dispatch_round(state, feedback)
@@ -297,13 +301,13 @@ class Step:
         self.move(state, TaskEvent.STARTED, task=task, suspended_by=None)
         self.commands.append(Dispatch(task))
 
-    def ask_person(self, state: TaskState, why: str) -> None:
+    def ask_person(self, state: TaskState, why: Reason) -> None:
         """Let a person resolve a task's conflict, in a round of its own."""
         conflict = state.conflict.updated(strategy=Strategy.HUMAN)
         state = self.suspend(state, TaskEvent.NEEDS_PERSON, conflict=conflict, result=None, reason=why)
         self.put_task(self._briefed(state, why))
 
-    def _dispatch_round(self, state: TaskState, why: str | None, strategy: Strategy | None = None) -> None:
+    def _dispatch_round(self, state: TaskState, why: Reason | None, strategy: Strategy | None = None) -> None:
         if why is not None:
             self.count(reworks=1)
         elif state.status not in _UNFINISHED:  # the agent has dealt with all earlier feedback
@@ -325,11 +329,11 @@ class Step:
         assert again is not None, "no round is begun before the last one was answered"
         self.commands.append(Dispatch(task_for_worker(again)))
 
-    def _briefed(self, state: TaskState, why: str | None) -> TaskState:
+    def _briefed(self, state: TaskState, why: Reason | None) -> TaskState:
         """Return a task whose new round has the feedback, the earlier proposal and the newest snapshot."""
         task, work = state.task, state.task.work
         if why is not None and kind_of(work).is_authored:
-            feedback = (*task.feedback, why[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
+            feedback = (*task.feedback, str(why)[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
             work = msgspec.structs.replace(work, feedback=feedback)
         task = msgspec.structs.replace(task, after=self.job.change, former=state.former, work=work)
         return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None, acceptance=None))

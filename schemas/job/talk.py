@@ -27,6 +27,7 @@ from codeconvoy.schemas.messages import (
     UserMessage,
     new_rule,
 )
+from codeconvoy.schemas.reasons import UnansweredQuestion
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import EditWork
 
@@ -158,7 +159,7 @@ def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
         text=asked.question[:MAX_QUESTION_CHARS],
         preamble=asked.preamble[-MAX_QUESTION_CHARS:],
     )
-    state = replace(state.with_free_round(), troubles=(), reason="")
+    state = replace(state.with_free_round(), troubles=(), reason="", coded_reason=None)
     asking = replace(state, conversation=state.conversation.updated(question=question))
     if state.unread and task.task_id in step.job.inbox.addressed and step.job.ends_as is None:
         _mark_delivered(step, [task.task_id])
@@ -192,5 +193,5 @@ def give_up_questions(step: Step) -> None:
 
 def _leave_unanswered(step: Step, state: TaskState) -> None:
     assert state.question is not None, "the task has asked"
-    step.move(state, TaskEvent.FAILED, reason=f"its question has no answer: {state.question.text}")
+    step.move(state, TaskEvent.FAILED, reason=UnansweredQuestion(state.question.text))
     advance(step, state.unit)

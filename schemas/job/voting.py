@@ -37,12 +37,6 @@ def _ballot(state: TaskState, work: ReviewWork) -> Ballot:
     ).shortened(MAX_BALLOT_CHARS)
 
 
-def objections_in(ballots: Sequence[Ballot]) -> str:
-    """Describe the ballots that do not approve. The arbiter's comes first, since long feedback is cut."""
-    ordered = sorted(ballots, key=lambda ballot: (not ballot.is_arbiter, ballot.approved is None))
-    return "\n\n".join(str(ballot) for ballot in ordered if not ballot.approved)
-
-
 def ask_arbiter(step: Step, reviews: Sequence[TaskState]) -> str:
     """Give the arbiter the reviewers' task, with their ballots. Return the id of its task."""
     first, role = reviews[0], step.spec.accept.arbiter

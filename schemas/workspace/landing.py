@@ -193,6 +193,8 @@ def _void(workspace: Workspace, void: Void) -> Answer:
         is_retryable=void.is_retryable,
         is_over_budget=void.is_over_budget,
         refusal=void.refusal,
+        check_cause=void.check_cause[:MAX_REASON_CHARS],
+        failed_tests=void.failed_tests,
     )
 
 
@@ -461,7 +463,12 @@ def _on_check_failed(
     output = last_lines(failed.output, MAX_CHECK_OUTPUT_CHARS) or "no output"
     answer = _answer(workspace, AnswerKind.SENT_BACK, f"the check fails with it on snapshot {failed.head}")
     merged = msgspec.structs.replace(known, conflict=None)
-    answer = msgspec.structs.replace(answer, check_output=output, check_cause=failed.cause[:MAX_REASON_CHARS])
+    answer = msgspec.structs.replace(
+        answer,
+        check_output=output,
+        check_cause=failed.cause[:MAX_REASON_CHARS],
+        failed_tests=failed.failed_tests,
+    )
     if failed.misses_quota:
         answer = msgspec.structs.replace(answer, reason=answer.check_cause, misses_quota=True)
     return _settle(workspace, record, merged, answer)

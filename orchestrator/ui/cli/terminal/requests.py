@@ -13,10 +13,10 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.sentences import sentence
 from codeconvoy.orchestrator.views.titles import short_goal, subject_of
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.reasons import short_form
 
 _INDENT = "  "
 _LEAST_LINES = 3
@@ -57,7 +57,7 @@ def requests_of(view: JobView) -> list[Request]:
         elif awaits_resolution(state):
             heading = f"“{subject_of(state.task)}” conflicts with other work"
             show = f"convoy conflicts show {task_id[:SHORT_ID]}"
-            found.append(Request(heading, (sentence(state.reason),), (show,), show))
+            found.append(Request(heading, (short_form(state.why),), (show,), show))
     return found
 
 

@@ -14,9 +14,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.requests import request_lines, requ
 from codeconvoy.orchestrator.views.cost import cents, spending
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.sentences import sentence
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.reasons import short_form
 
 MARKS = {
     GoalState.NEEDS_YOU: ("?", "bold yellow"),
@@ -49,7 +49,7 @@ def screen(view: JobView, goals: Sequence[GoalView], now: int, width: int, heigh
     """Return at most `height` lines, none of them wider than `width`."""
     top = [headline(view, goals, now, width), *_job_lines(view)]
     if reason := view.job.pause_reason(now):
-        top.append(Text(f"  paused: {one_line(sentence(reason))}", "yellow"))
+        top.append(Text(f"  paused: {one_line(short_form(reason))}", "yellow"))
     room = height - len(top)
     requests = request_lines(requests_of(view), width, max(room - len(goals), room // 2))
     lines = [*top, *_goal_lines(goals, width, room - len(requests)), *requests][:height]
@@ -105,7 +105,7 @@ def _job_lines(view: JobView) -> Iterator[Text]:
         step, trouble = _JOB_STEPS.get(kind_of(state.task.work).label), view.task(state).trouble
         # The branch is written after each landing, and a line that comes and goes would move all others.
         if step and (trouble or state.task.task_id != view.job.gate.publishing):
-            delay = f"; delayed: {one_line(sentence(trouble))}" if trouble else ""
+            delay = f"; delayed: {one_line(short_form(trouble))}" if trouble else ""
             yield Text(f"  {step}{delay}", "yellow" if trouble else "dim")
     if (gate := view.observed.gate) is not None and gate.red is not None:
         yield Text(f"  {one_line(describe_red(gate))}", "red")

@@ -3,8 +3,9 @@
 The command line maps them to exit codes; the engines map them to "stop", "retry" or "dead letter".
 """
 
+from collections.abc import Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from codeconvoy.schemas.events import Usage
@@ -20,6 +21,16 @@ class BadInput(ConvoyError):
     def __init__(self, field: str, reason: str, remedy: str) -> None:
         super().__init__(f"{field}: {reason}. {remedy}")
         self.field, self.reason, self.remedy = field, reason, remedy
+
+
+class SetupProblem(NamedTuple):
+    """A mistake in a machine's setup that is reported as a warning, and stops nothing."""
+
+    cause: str
+    remedy: str
+
+    def __str__(self) -> str:
+        return f"{self.cause}. {self.remedy}"
 
 
 class Unavailable(ConvoyError):
@@ -151,6 +162,14 @@ class AgentError(ConvoyError):
         """The error is the agent's decision, so no other provider is asked."""
         self.usage: Usage | None = None
         """The cost of the model calls before the error."""
+
+
+class CheckStillFails(AgentError):
+    """An agent has used up its turns, and the check fails with its edits."""
+
+    def __init__(self, reason: str, cause: str, failed_tests: Sequence[str]) -> None:
+        super().__init__(reason, retryable=True)
+        self.cause, self.failed_tests = cause, failed_tests
 
 
 class OverBudget(AgentError):

@@ -5,7 +5,7 @@ text, so it is never reworded. `short_form` gives the phrase for a goal's line. 
 plain string, and is shown as it is.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Self
 
 import msgspec
@@ -28,8 +28,9 @@ class FailedTests(msgspec.Struct, frozen=True, kw_only=True):
     count: int
 
     @classmethod
-    def of(cls, names: Sequence[str]) -> Self | None:
-        first = tuple(name[:MAX_CAUSE_CHARS] for name in names[:_NAMED_TESTS])
+    def of(cls, names: Sequence[str], clean: Callable[[str], str]) -> Self | None:
+        """`clean` removes secrets from a name, before it is cut."""
+        first = tuple(clean(name)[:MAX_CAUSE_CHARS] for name in names[:_NAMED_TESTS])
         return cls(names=first, count=len(names)) if names else None
 
 

@@ -20,6 +20,16 @@ _TOKEN = re.compile(r"[!-~]{1,16384}")
 _MAX_ERROR_CHARS = 300
 
 
+class TokenCommandFailed(Unavailable):
+    """A command that should print a token has exited with an error."""
+
+    def __init__(self, setting: str, status: int, errors: str, remedy: str) -> None:
+        reason = f"the command has failed with status {status}"
+        super().__init__(setting, f"{reason}: {errors}" if errors else reason, remedy)
+        self.errors = errors
+        """The end of its stderr, on one line."""
+
+
 class RenewedToken:
     """Caches a token, and obtains another when it is old or was refused. Threads and tasks may share it.
 
@@ -110,8 +120,7 @@ def run_token_command(
     if result.status != 0:
         errors = Redactor(frozenset(token.split()))(result.errors)
         words = "".join(filter(str.isprintable, " ".join(errors.split())))[-_MAX_ERROR_CHARS:]
-        reason = f"the command has failed with status {result.status}"
-        raise Unavailable(setting, f"{reason}: {words}" if words else reason, remedy)
+        raise TokenCommandFailed(setting, result.status, words, remedy)
     if not _TOKEN.fullmatch(token):
         printed = "something other than one token" if token else "nothing"
         raise Unavailable(setting, f"the command has printed {printed}", remedy)

@@ -103,7 +103,7 @@ def _options(role: Role, account: Account | None) -> Mapping[str, str]:
     if options.pop("login", None):  # the token for unattended use takes its place
         options.setdefault("internet", "true")
     if account.unsupported and not options.keys() & {"base_url", "key"}:
-        return {**options, "unsupported": account.unsupported}
+        return {**options, "unsupported": account.unsupported, "remedy": account.remedy}
     if account.url:
         options.setdefault("base_url", account.url)
     if "key" in options:

@@ -6,6 +6,7 @@ In a job on files, each file is a goal.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.agent_phrases import describe_answer, describe_step
@@ -61,6 +62,8 @@ class GoalView:
     """The tasks that edit for it; none until the job has created them."""
     helpers: Sequence[TaskView] = ()
     """The tasks that review, test or revert the authors' work, oldest first."""
+    detail: str = ""
+    """The `reason` without the state, for a place that shows the state by itself."""
 
     @property
     def task_id(self) -> str:
@@ -73,7 +76,20 @@ class GoalView:
         return sum(task.usd for task in (*self.authors, *self.helpers))
 
 
-_Standing = tuple[GoalState, str]
+class _Standing(NamedTuple):
+    state: GoalState
+    detail: str = ""
+    separator: str | None = None
+    """Joins the state and the detail; None if the detail implies the state."""
+
+    def view(
+        self, title: str, role: str, authors: Sequence[TaskView] = (), helpers: Sequence[TaskView] = ()
+    ) -> GoalView:
+        reason = self.detail or self.state.value
+        if self.detail and self.separator is not None:
+            reason = f"{self.state}{self.separator}{self.detail}"
+        return GoalView(title, self.state, reason, role, authors, helpers, self.detail)
+
 
 _NEEDS_YOU = {
     WaitCause.ANSWER: "asks you",
@@ -105,11 +121,11 @@ def goals_of(view: JobView) -> list[GoalView]:
 def _announced(job: JobState) -> list[GoalView]:
     if job.spec is None:
         return []
-    state, reason = (GoalState.STOPPED, "not started") if job.ends_as else (GoalState.WAITING, "waiting")
+    standing = _Standing(GoalState.STOPPED, "not started") if job.ends_as else _Standing(GoalState.WAITING)
     if job.planned is not None and job.spec.plan_only:
-        state, reason = GoalState.DONE, "planned"
+        standing = _Standing(GoalState.DONE, "planned")
     return [
-        GoalView(task.path or first_line(task.goal or job.spec.goal), state, reason, task.role)
+        standing.view(task.path or first_line(task.goal or job.spec.goal), task.role)
         for task in (job.planned.tasks if job.planned else job.spec.tasks)
     ]
 
@@ -121,33 +137,31 @@ def _goal(unit: Unit, tasks: Sequence[TaskView]) -> GoalView:
     first = authors[0].state.task if authors else None
     title = f"Tests for {unit.path}" if unit.is_test else unit.path or first_line(first.goal if first else "")
     is_open = any(task.state.status.is_open for task in tasks)
-    state, reason = _open_standing(authors, helpers) if is_open else _final_standing(unit, authors)
-    return GoalView(title, state, reason, first.role if first else "", authors, helpers)
+    standing = _open_standing(authors, helpers) if is_open else _final_standing(unit, authors)
+    return standing.view(title, first.role if first else "", authors, helpers)
 
 
 def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> _Standing:
     for task in (*authors, *helpers):
         if task.wait is not None and task.wait.cause in _NEEDS_YOU:
-            return GoalState.NEEDS_YOU, _NEEDS_YOU[task.wait.cause]
+            return _Standing(GoalState.NEEDS_YOU, _NEEDS_YOU[task.wait.cause])
     if helping := [task for task in helpers if task.state.status.is_open]:
-        return GoalState.LANDING, _describe_help(helping)
+        return _Standing(GoalState.LANDING, _describe_help(helping))
     author = next(task for task in authors if task.state.status.is_open)
     wait, state = author.wait, author.state
     if wait is not None and not (wait.reason == NO_WORKER_YET and state.reason):
         return _waiting_standing(author, wait)
     if author.activity and author.activity.repeats:
-        return GoalState.WORKING, describe_loop(author.activity)
+        return _Standing(GoalState.WORKING, describe_loop(author.activity))
     if isinstance(state.why, TakenOver):
-        return GoalState.SENT_BACK, f"{state.task.role} takes over: {short_form(state.why)}"
+        return _Standing(GoalState.SENT_BACK, f"{state.task.role} takes over: {short_form(state.why)}")
     if state.strategy is Strategy.REWORK:
-        return GoalState.SENT_BACK, "sent back: it conflicts with other work"
+        return _Standing(GoalState.SENT_BACK, "it conflicts with other work", ": ")
     if state.reason:
-        has_failed = any(trouble.reason == state.reason for trouble in state.troubles)
-        return (
-            GoalState.SENT_BACK,
-            f"{'trying again' if has_failed else 'sent back'}: {short_form(state.why)}",
-        )
-    return GoalState.WORKING, describe_step(author.activity.step if author.activity else "") or "working"
+        if any(trouble.reason == state.reason for trouble in state.troubles):
+            return _Standing(GoalState.SENT_BACK, f"trying again: {short_form(state.why)}")
+        return _Standing(GoalState.SENT_BACK, short_form(state.why), ": ")
+    return _Standing(GoalState.WORKING, describe_step(author.activity.step if author.activity else ""))
 
 
 def _describe_help(helping: Sequence[TaskView]) -> str:
@@ -162,20 +176,18 @@ def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
     match wait.cause:
         case WaitCause.GATE:
             is_checked = task.state.task.task_id in task.observed.being_checked
-            return GoalState.LANDING, "being checked" if is_checked else "waits for the check"
+            return _Standing(GoalState.LANDING, "being checked" if is_checked else "waits for the check")
         case WaitCause.MERGE:
-            return GoalState.LANDING, "being merged" if task.state.merge else "accepted"
+            return _Standing(GoalState.LANDING, "being merged" if task.state.merge else "accepted")
         case WaitCause.REVIEW:
-            return GoalState.LANDING, "in review"
+            return _Standing(GoalState.LANDING, "in review")
         case WaitCause.OUTAGE | WaitCause.MODEL:
-            return GoalState.WORKING, f"delayed: {short_form(wait.reason)}"
+            return _Standing(GoalState.WORKING, f"delayed: {short_form(wait.reason)}")
         case WaitCause.STOP:
-            return (
-                GoalState.WORKING,
-                "being stopped" if task.state.status is TaskStatus.VOIDED else wait.reason,
-            )
+            is_voided = task.state.status is TaskStatus.VOIDED
+            return _Standing(GoalState.WORKING, "being stopped" if is_voided else wait.reason)
         case _:
-            return GoalState.WAITING, wait.reason
+            return _Standing(GoalState.WAITING, wait.reason)
 
 
 def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
@@ -183,19 +195,20 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
     if unit.stage is not Stage.DONE and unfinished is not None:
         status, reason = unfinished.state.status, short_form(unfinished.state.why or unfinished.trouble)
         if status is TaskStatus.FAILED:
-            return GoalState.FAILED, f"failed: {reason}"
+            return _Standing(GoalState.FAILED, reason, ": ")
         if unfinished.state.is_stopped:
-            return GoalState.STOPPED, first_line(unfinished.state.reason)
-        word = "skipped" if status is TaskStatus.SKIPPED else "stopped"
-        return GoalState.STOPPED, f"{word}: {reason}" if reason else word
+            return _Standing(GoalState.STOPPED, first_line(unfinished.state.reason))
+        if status is TaskStatus.SKIPPED:
+            return _Standing(GoalState.STOPPED, f"skipped: {reason}")
+        return _Standing(GoalState.STOPPED, reason, ": ")
     if unit.stage is Stage.FAILED:
-        return GoalState.FAILED, f"failed: {short_form(unit.reason)}"
+        return _Standing(GoalState.FAILED, short_form(unit.reason), ": ")
     if unit.stage not in (Stage.DONE, Stage.GENERATE):
-        return GoalState.STOPPED, "stopped before its reviews and tests had ended"
+        return _Standing(GoalState.STOPPED, "before its reviews and tests had ended", " ")
     if not (changed := {path for task in authors for path in task.state.changed}):
         answer = next((describe_answer(task.answer) for task in authors if task.answer), "")
-        return GoalState.DONE, f"answered: {answer}" if answer else "nothing to change"
-    return GoalState.LANDED, f"landed, {_describe_landing(authors, len(changed))}"
+        return _Standing(GoalState.DONE, f"answered: {answer}" if answer else "nothing to change")
+    return _Standing(GoalState.LANDED, _describe_landing(authors, len(changed)), ", ")
 
 
 def _describe_landing(authors: Sequence[TaskView], files: int) -> str:

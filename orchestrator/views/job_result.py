@@ -22,6 +22,8 @@ from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.revert import Version, own_steps, reverted
 
+PARTLY_UNDONE = "A part of the job was undone"
+WHOLLY_UNDONE = "The job was undone"
 NAMED = 5
 """The files or jobs that a note names."""
 
@@ -152,7 +154,7 @@ async def diff_of(fleet: Fleet, found: JobChanges, *, with_binary: bool = True) 
     changed = {path: one for path, one in sides.items() if one.before.entry != one.after.entry}
     was_undone, notes = not numbers.isdisjoint(found.undoes), found.notes
     if was_undone:
-        notes.append("A part of the job was undone" if changed else "The job was undone")
+        notes.append(PARTLY_UNDONE if changed else WHOLLY_UNDONE)
     if mixed := [path for path, one in changed.items() if one.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)

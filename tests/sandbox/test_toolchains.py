@@ -181,7 +181,7 @@ def test_settings_add_paths_and_variables(project, monkeypatch):
         settings={"paths": given.paths, "variables": given.variables}, SDK=f"{project.home}/sdk", OTHER="x"
     )
     assert project.check("echo $(cat $SDK/data) $MODE $OTHER") == "found test"
-    assert "absent' does not exist" in project.preparations.policy.toolchains.problems[0]
+    assert "absent' does not exist" in project.preparations.policy.toolchains.problems[0].cause
 
 
 @pytest.mark.parametrize(

@@ -234,8 +234,9 @@ class CallFailed(AgentError):
     def __init__(
         self,
         failure: Failure,
-        reason: str,
+        cause: str,
         *,
+        server: str = "",
         status: int = 0,
         code: str = "",
         retry_after: float | None = None,
@@ -244,8 +245,8 @@ class CallFailed(AgentError):
         refused: frozenset[str] = frozenset(),
         at_once: int = 0,
     ) -> None:
-        super().__init__(whole_characters(reason), retryable=failure not in FINAL)
-        self.failure = failure
+        self.failure, self.server, self.cause = failure, server, whole_characters(cause)
+        super().__init__(f"{server}: {self.cause}" if server else self.cause, retryable=failure not in FINAL)
         self.status = status
         """The HTTP status; 0 where there was none."""
         self.code = code
@@ -266,15 +267,10 @@ class CallFailed(AgentError):
     def __str__(self) -> str:
         return self.reason
 
-    @property
-    def server(self) -> str:
-        """The server, which the reason begins with."""
-        return self.reason.partition(": ")[0]
-
-    @property
-    def cause(self) -> str:
-        """The reason without the server."""
-        return self.reason.partition(": ")[2] or self.reason
+    def append(self, text: str) -> None:
+        """Add text to the end of the cause."""
+        self.cause += text
+        self.reason += text
 
 
 class ModelUnavailable(Unavailable):

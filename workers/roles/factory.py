@@ -7,7 +7,7 @@ provider or option, a missing model, a missing key.
 import re
 import shlex
 import shutil
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from importlib.metadata import entry_points
@@ -29,7 +29,7 @@ from codeconvoy.workers.agents.validators import Validator
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, server_of
-from codeconvoy.workers.llm.providers.servers import VERSIONS, ServerAccess, access_of, url_of
+from codeconvoy.workers.llm.providers.servers import VERSIONS, MissingKey, ServerAccess, access_of, url_of
 from codeconvoy.workers.llm.safeguards.chain import Switch
 from codeconvoy.workers.roles.codemod_check import check_codemod
 
@@ -118,8 +118,8 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
 
 
 def _check_supported(role: Role, program: str) -> None:
-    if refusal := role.options.get("unsupported"):  # see `Account`
-        setting, _, remedy = refusal.rpartition("\n")
+    if setting := role.options.get("unsupported"):  # see `Account`
+        remedy = role.options.get("remedy", "Remove that setting")
         reason = f"the worker can't reach the model as {program} does: it is set up by {setting}"
         raise BadInput(f"roles.{role.name}.options.base_url", reason, remedy)
 
@@ -135,9 +135,9 @@ def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
         return ServerAccess(url_of(program_of(role).model))
     try:
         return access_of(model, credentials)
-    except BadInput as bad:
+    except MissingKey as bad:
         login = program_of(role).preset.login
-        if login is None or "key" in role.options or not bad.reason.startswith("there is no key"):
+        if login is None or "key" in role.options:
             raise
         raise BadInput(bad.field, bad.reason, f"{bad.remedy}. With a subscription, {login.remedy}") from bad
 
@@ -175,6 +175,17 @@ def open_provider(role: Role, credentials: Credentials) -> "OpenAIProvider | Ant
     return _openai(role, credentials) if role.provider == "openai" else _anthropic(role, credentials)
 
 
+class _UnsetField(BadInput):
+    def __init__(self, role: Role, name: str, reason: str, choices: Collection[str] = ()) -> None:
+        self._name, self._choices = name, choices
+        place = f"roles.{role.name}"
+        super().__init__(f"{place}.{name}", reason, self.remedy_in(f"[{place}] or [defaults]"))
+
+    def remedy_in(self, tables: str) -> str:
+        remedy = f"Set {self._name} under {tables} in the roles file"
+        return f"{remedy}: {', '.join(self._choices)}" if self._choices else remedy
+
+
 @contextmanager
 def _naming_field(role: Role, place: str) -> Iterator[None]:
     """Name the field of the provider that is meant."""
@@ -184,7 +195,7 @@ def _naming_field(role: Role, place: str) -> Iterator[None]:
     except BadInput as bad:
         if place == own:
             raise
-        remedy = bad.remedy.replace(f"[{own}] or [defaults]", f"[[{own}.next]]")
+        remedy = bad.remedy_in(f"[[{own}.next]]") if isinstance(bad, _UnsetField) else bad.remedy
         raise BadInput(f"{place}{bad.field.removeprefix(own)}", bad.reason, remedy) from bad
 
 
@@ -326,8 +337,7 @@ def _access(role: Role, credentials: Credentials, known: Mapping[str, tuple[str,
     _check_options(role, known)
     check_prices(role)
     if not role.model:
-        remedy = f"Set model under [roles.{role.name}] or [defaults] in the roles file"
-        raise BadInput(f"roles.{role.name}.model", f"the provider {role.provider!r} needs a model", remedy)
+        raise _UnsetField(role, "model", f"the provider {role.provider!r} needs a model")
     access = access_of(role, credentials)
     cloud = access.cloud
     is_aws = cloud and cloud.platform.is_aws and role.options["base_url"] == cloud.address(cloud.region)
@@ -362,8 +372,7 @@ def _installed(role: Role, credentials: Credentials) -> Agent:
     """Return an agent of a provider that an installed package brings."""
     field = f"roles.{role.name}.provider"
     if not role.provider:
-        remedy = f"Set provider under [roles.{role.name}] or [defaults] in the roles file"
-        raise BadInput(field, "no provider is set", f"{remedy}: {', '.join(BUILTIN_PROVIDERS)}")
+        raise _UnsetField(role, "provider", "no provider is set", BUILTIN_PROVIDERS)
     agent: Agent = _load(PROVIDERS_GROUP, role.provider, field)(role, credentials)
     return agent
 

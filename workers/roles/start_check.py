@@ -14,7 +14,7 @@ from codeconvoy.workers.agents.coding.program import model_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure, key_variable, server_of
 from codeconvoy.workers.llm.providers.model_lookup import look_up
-from codeconvoy.workers.llm.providers.server_auth import NO_CREDENTIALS
+from codeconvoy.workers.llm.providers.server_auth import NoCredentials
 from codeconvoy.workers.llm.providers.servers import access_of
 
 SECONDS = 5.0
@@ -78,8 +78,8 @@ def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
     if failed is None:
         return ModelCheck(server)
     skip = "check_at_start = false leaves this check out"
-    if failed.code == NO_CREDENTIALS:
-        reason, _, remedy = failed.cause.rpartition(". ")
+    if isinstance(failed, NoCredentials):
+        reason, remedy = f"{failed.error.service}: {failed.error.reason}", failed.error.remedy
         return ModelCheck(server, BadInput(f"{place}.provider", reason, remedy))
     # A key that may call models, but not list them, is enough for a coding agent.
     if failed.failure is Failure.KEY or (role.model and failed.status == 403):

@@ -26,6 +26,7 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
+    CheckStillFails,
     Exhausted,
     OverBudget,
     Paused,
@@ -48,9 +49,10 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
 )
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact, clean_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.engine.handler import AWAY, Handler
@@ -268,6 +270,8 @@ class TaskHandler(Handler):
                 task.deadline_seconds,
                 is_paused=partial(self._pauses.is_paused, task),
             )
+        except CheckStillFails as error:
+            payload = self._void_for_check(error)
         except AgentError as error:
             if kind_of(task.work).continues_round and error.retryable and clock() < ends:
                 # A strategy is given up for what is in the conflict, not for an outage of its merger.
@@ -313,6 +317,16 @@ class TaskHandler(Handler):
         await retry_while_unavailable(partial(self._writer.store_draft, draft), STORE_SECONDS, storing)
         reason = f"its edits are too large: {excess}. Leave out generated files. {patch_hint(task.task_id)}"
         return failure(task, reason, is_retryable=True)
+
+    def _void_for_check(self, error: CheckStillFails) -> Void:
+        clean = partial(clean_text, redact=self._redact)
+        return Void(
+            reason=error.reason,
+            is_retryable=True,
+            usage=error.usage,
+            check_cause=clean(error.cause),
+            failed_tests=FailedTests.of(error.failed_tests, clean),
+        )
 
     def _record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
         return self._writer.record(task, redact_payload(payload, self._redact))

@@ -35,8 +35,7 @@ def describe_view(toolchains: Toolchains) -> Iterator[Finding]:
     for title, entries in lists.items():
         if entries:
             yield good("toolchains", f"{title}: {', '.join(entries)}")
-    for problem in toolchains.problems:
-        cause, _, remedy = problem.rpartition(". ")
+    for cause, remedy in toolchains.problems:
         yield Finding("toolchains", Grade.NOTE, cause, remedy)
 
 

@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
-from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events, notices, verbose_events
+from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events, lasting_notices, verbose_events
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.as_json import gate_json, job_json
@@ -42,8 +42,6 @@ PROJECTION_SECONDS = 30.0
 """How long a job that was just submitted may take to reach the projection."""
 QUIET_SECONDS = 60.0
 """After this time without progress, the reason is printed."""
-_KEPT = ("Warning: ", "assumed: ")
-"""The notices that are printed above the screen. It shows the others itself, while they apply."""
 PILOT_LINES = 500
 
 Show = Callable[[JobView | None, JobView], None]
@@ -111,8 +109,7 @@ def _event_lines(
     before: JobView | None, view: JobView, *, has_screen: bool, is_verbose: bool
 ) -> Iterable[str]:
     if has_screen and not is_verbose:
-        start = plain(view.job.imported.start) if view.job.imported else ""
-        return (line for line in notices(before, view) if line == start or line.startswith(_KEPT))
+        return lasting_notices(before, view)
     events = verbose_events if is_verbose else everyday_events
     return (f"{time.strftime('%H:%M:%S')} {line}" for line in events(before, view))
 

@@ -58,7 +58,7 @@ def claude_account(default: Account, environment: Mapping[str, str]) -> Account:
 
 def _refused(default: Account, bad: BadInput) -> Account:
     setting = bad.field if isinstance(bad, UnsupportedSetting) else f"{bad.field}, which {bad.reason}"
-    return replace(default, unsupported=f"{setting}\n{bad.remedy}")
+    return replace(default, unsupported=setting, remedy=bad.remedy)
 
 
 def _claude_code(directory: Path, default: Account, environment: Mapping[str, str]) -> Account:

@@ -130,10 +130,11 @@ def _excess(made: Collected) -> str:
     return too_many_files([edit.path for edit in made.edits])
 
 
-def failed_check(command: str, output: str, cause: str) -> Objection:
+def failed_check(command: str, output: str, cause: str, failed_tests: Sequence[str]) -> Objection:
     """Object to edits that make the check fail."""
     message = messages.check_message(command, output, cause)
-    return Objection(f"the check fails with its edits: {cause}", message)
+    reason = f"the check fails with its edits: {cause}"
+    return Objection(reason, message, check_cause=cause, failed_tests=failed_tests)
 
 
 def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, CheckStillFails
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.proposals import AgentSession, Carried
@@ -59,6 +59,9 @@ class Objection:
     """If the agent does not correct it in this round, no further round is paid for."""
     is_fault: bool = True
     """False for a notice that the agent may leave as it is. Its turn does not count as failed."""
+    check_cause: str = ""
+    """Set if the fault is that the check fails."""
+    failed_tests: Sequence[str] = ()
 
 
 @dataclass(slots=True, kw_only=True)
@@ -129,7 +132,10 @@ class AgentRun:
             objection, message = verdict, verdict.message
             failed_turns += objection.is_fault
         hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""
-        raise AgentError(f"{preset.title}: {objection.reason}{hint}", retryable=not objection.is_final)
+        reason = f"{preset.title}: {objection.reason}{hint}"
+        if objection.check_cause and not objection.is_final:
+            raise CheckStillFails(reason, objection.check_cause, objection.failed_tests)
+        raise AgentError(reason, retryable=not objection.is_final)
 
     @property
     def usage(self) -> Usage | None:

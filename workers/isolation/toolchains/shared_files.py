@@ -6,6 +6,7 @@ import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from codeconvoy.schemas.errors import SetupProblem
 from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.redact import is_random, spellings, url_secrets
 
@@ -62,7 +63,7 @@ def split_entry(entry: str) -> tuple[str, str]:
     return (name, source) if separator and not entry.startswith(("/", "~")) else ("", entry)
 
 
-def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], Sequence[str]]:
+def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], Sequence[SetupProblem]]:
     """Read the files that the setting names. Returns them, and a problem for each that can't be shared."""
     files, problems = [], []
     for name, source in map(split_entry, entries):
@@ -70,7 +71,7 @@ def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], S
             files.append(_read(name, source))
         except (OSError, ValueError) as error:
             cause = error.strerror if isinstance(error, OSError) else error
-            problems.append(f"'{source}' can't be shared: {cause}. Correct {SETTING}")
+            problems.append(SetupProblem(f"'{source}' can't be shared: {cause}", f"Correct {SETTING}"))
     return tuple(files), problems
 
 

@@ -14,6 +14,7 @@ from hashlib import sha256
 from pathlib import Path
 from xml.etree.ElementTree import ParseError
 
+from codeconvoy.schemas.errors import SetupProblem
 from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin, basic_login
@@ -65,7 +66,7 @@ class Toolchains:
     web: WebAccess = field(default_factory=WebAccess)
     project: str = ""
     """The user's clone of the repository that a sandbox works on, if it is on this machine."""
-    problems: tuple[str, ...] = ()
+    problems: tuple[SetupProblem, ...] = ()
     """The tools and settings that had to be left out, each with its remedy."""
     shared_files: tuple[SharedFile, ...] = ()
     """Ignored files that are copied into checkouts."""
@@ -142,11 +143,16 @@ def find_toolchains(
     found |= {path for path in settings.paths if os.path.exists(path) and not holds_home(path)}
     found |= set(map(Path, filter(os.path.exists, paths)))
     problems += [
-        f"'{path}' does not exist. Correct CONVOY_SANDBOX_PATHS" for path in paths if not os.path.exists(path)
+        SetupProblem(f"'{path}' does not exist", "Correct CONVOY_SANDBOX_PATHS")
+        for path in paths
+        if not os.path.exists(path)
     ]
     shown = outermost(found | {path.resolve() for path in found})
     problems += [
-        f"'{folder}' on the PATH is too large to show program by program. Add it to CONVOY_SANDBOX_PATHS"
+        SetupProblem(
+            f"'{folder}' on the PATH is too large to show program by program",
+            "Add it to CONVOY_SANDBOX_PATHS",
+        )
         for folder in folders
         if not is_below(folder, (*SYSTEM, *shown))
         and not any(is_below(path, [folder]) for path in shown)
@@ -172,7 +178,7 @@ def find_toolchains(
     )
 
 
-def _read_settings(settings: ToolSettings) -> Iterator[str]:
+def _read_settings(settings: ToolSettings) -> Iterator[SetupProblem]:
     """Read the settings of all tools, and yield a problem for each whose settings are malformed."""
     environment = settings.environment
     passed = (*_PLAIN_VARIABLES, *_PREFIX_VARIABLES)
@@ -187,7 +193,8 @@ def _read_settings(settings: ToolSettings) -> Iterator[str]:
             read(settings)
         except (ValueError, TypeError, AttributeError, configparser.Error, ParseError, netrc.NetrcParseError):
             # A parser's own message may quote a line with a password.
-            yield f"'{file}' or a variable of its tool is malformed, so sandboxes don't use it. Correct it"
+            cause = f"'{file}' or a variable of its tool is malformed, so sandboxes don't use it"
+            yield SetupProblem(cause, "Correct it")
 
 
 def _read_netrc(settings: ToolSettings) -> None:
@@ -210,13 +217,13 @@ def _managed_toolchains(settings: ToolSettings) -> Iterator[Path]:
                 yield path
 
 
-def _report_unreadable(shown: Sequence[str]) -> Iterator[str]:
+def _report_unreadable(shown: Sequence[str]) -> Iterator[SetupProblem]:
     """Yield a problem if commands can't read some of the paths, as after an installation with umask 077."""
     private = [path for path in filter(os.path.exists, shown) if not os.stat(path).st_mode & stat.S_IROTH]
     if private and _runs_commands_as_nobody():
-        yield (
-            f"a root worker runs commands as nobody, who can't read {', '.join(map(repr, private))}. "
-            "Allow that with `chmod -R o+rX`, or start the worker as an ordinary user"
+        yield SetupProblem(
+            f"a root worker runs commands as nobody, who can't read {', '.join(map(repr, private))}",
+            "Allow that with `chmod -R o+rX`, or start the worker as an ordinary user",
         )
 
 
@@ -239,7 +246,7 @@ def _find_hidden(files: Sequence[Path], shown: Sequence[str], wanted: Sequence[s
     )
 
 
-def _web_access(settings: ToolSettings, problems: list[str]) -> WebAccess:
+def _web_access(settings: ToolSettings, problems: list[SetupProblem]) -> WebAccess:
     def variable(name: str) -> str:
         return settings.environment.get(name) or settings.environment.get(name.upper(), "")
 
@@ -250,7 +257,8 @@ def _web_access(settings: ToolSettings, problems: list[str]) -> WebAccess:
             try:
                 WebOrigin.of(proxies[scheme])
             except ValueError:
-                problems.append(f"the proxy for {scheme} is no HTTP proxy. Set {scheme.upper()}_PROXY to one")
+                remedy = f"Set {scheme.upper()}_PROXY to one"
+                problems.append(SetupProblem(f"the proxy for {scheme} is not an HTTP proxy", remedy))
     return WebAccess(
         tuple(dict.fromkeys(settings.mirrors)), proxies, tuple(dict.fromkeys(settings.certificates))
     )

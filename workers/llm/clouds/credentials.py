@@ -15,7 +15,12 @@ import msgspec
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.redact import add_secret
-from codeconvoy.workers.token_command import CACHE_SECONDS, RenewedToken, run_token_command
+from codeconvoy.workers.token_command import (
+    CACHE_SECONDS,
+    RenewedToken,
+    TokenCommandFailed,
+    run_token_command,
+)
 
 LOGIN_SECONDS, LOGIN_PAUSE_SECONDS = 180.0, 600.0
 """The time limit of a login command, and the least time between two runs. It may open a browser."""
@@ -115,7 +120,8 @@ class RenewedCredentials:
         try:
             return run_token_command(command, source.setting, self._environment())
         except Unavailable as error:
-            reason = error.reason.removeprefix("the command has failed with status 1: ").rstrip(".")
+            printed = error.errors if isinstance(error, TokenCommandFailed) else ""
+            reason = (printed or error.reason).rstrip(".")
             raise Unavailable(source.setting, reason, _REMEDIES[source.library]) from None
 
     def _log_in(self) -> bool:

@@ -145,16 +145,16 @@ class Server:
                 return End.CUT
             if isinstance(error, httpx2.TimeoutException) or not response.num_bytes_downloaded:
                 raise
-            reason = f"{self.name}: the connection was cut in the middle of the reply"
-            raise CallFailed(Failure.INTERRUPTED, reason) from error
+            cause = "the connection was cut in the middle of the reply"
+            raise CallFailed(Failure.INTERRUPTED, cause, server=self.name) from error
         return End.CUT
 
     def _no_answer(self, document: Document) -> CallFailed:
         """Return the failure of a document that holds something else; perhaps an error in a form of its
         own."""
         text = explained(document).replace(self.key or "[key]", "[key]")[:MAX_CAUSE_CHARS]
-        reason = f"{self.name}: the reply holds no answer{f': {text}' if text else '. Check base_url'}"
-        return CallFailed(Failure.GARBLED, reason)
+        cause = f"the reply holds no answer{f': {text}' if text else '. Check base_url'}"
+        return CallFailed(Failure.GARBLED, cause, server=self.name)
 
     def _reply(self, request: Call, reader: ReplyReader, end: End, headers: httpx2.Headers) -> Reply:
         partial = reader.partial
@@ -177,8 +177,10 @@ class Server:
         if end is End.CUT or (end is End.CLOSED and not {STREAM, WHOLE} & request.left_out):
             self._unnamed += end is End.CLOSED
             never = self._unnamed >= UNNAMED and not self._names_reasons
-            reason = f"{self.name}: the server ended the stream without a finish reason"
-            raise CallFailed(Failure.INTERRUPTED, reason, refused=frozenset((STREAM,) if never else ()))
+            cause = "the server ended the stream without a finish reason"
+            raise CallFailed(
+                Failure.INTERRUPTED, cause, server=self.name, refused=frozenset((STREAM,) if never else ())
+            )
         is_short = reply.usage.tokens_out < request.max_output_tokens
         return reply if is_short else replace(reply, stop=Stop.TRUNCATED)
 
@@ -210,7 +212,7 @@ def note_refusals(failed: CallFailed, used: Collection[str]) -> None:
     if failed.failure not in _NOT_THE_REQUEST and failed.status != 403:
         failed.refused |= refusals(failed.body, used)
     if failed.failure is Failure.REJECTED and is_limit_too_high(failed.body):
-        failed.reason += ". Lower the role's option max_output_tokens"
+        failed.append(". Lower the role's option max_output_tokens")
 
 
 def server_name(provider: str, base_url: str, vendors: str) -> str:

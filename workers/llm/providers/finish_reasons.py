@@ -76,6 +76,6 @@ def stop_for(table: Finish, reason: str, server: str) -> Stop:
         return stop
     if known in table:
         why = f"the server broke off its reply, with the finish reason {name}"
-        raise CallFailed(Failure.INTERRUPTED, f"{server}: {why}")
+        raise CallFailed(Failure.INTERRUPTED, why, server=server)
     why = f"the reply ended with the unknown finish reason {name}, so it may be incomplete"
-    raise CallFailed(Failure.GARBLED, f"{server}: {why}")
+    raise CallFailed(Failure.GARBLED, why, server=server)

@@ -94,18 +94,18 @@ def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> Ca
         return status_failure(provider, error.status_code, response.headers, error.body, key)
     if isinstance(error, sdk.APIConnectionError):
         return connection_failure(provider, error, is_timeout=isinstance(error, sdk.APITimeoutError))
-    reason = f"{provider}: the reply is not the JSON of its API. Check base_url"
-    return CallFailed(Failure.GARBLED, reason)
+    cause = "the reply is not the JSON of its API. Check base_url"
+    return CallFailed(Failure.GARBLED, cause, server=provider)
 
 
 def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> CallFailed:
     """Convert a connection error to a failure."""
     is_sent = NEVER_SENT.isdisjoint(type(one).__name__ for one in (error, error.__cause__))
     if is_timeout:
-        reason = f"{provider}: the connection timed out, or stood still for too long"
-        return CallFailed(Failure.TIMEOUT, reason, is_sent=is_sent)
-    reason = f"{provider}: the connection failed: {_cause(error)}"
-    return CallFailed(Failure.CONNECTION, reason, is_sent=is_sent)
+        cause = "the connection timed out, or stood still for too long"
+        return CallFailed(Failure.TIMEOUT, cause, server=provider, is_sent=is_sent)
+    cause = f"the connection failed: {_cause(error)}"
+    return CallFailed(Failure.CONNECTION, cause, server=provider, is_sent=is_sent)
 
 
 def _cause(error: BaseException) -> str:
@@ -137,13 +137,14 @@ def status_failure(
     at_once = requests_at_once(message) if failure not in FINAL or status in _CONFLICTS else None
     if at_once is not None:
         failure = Failure.RATE_LIMITED
-    reason = _reason(provider, failure, f"HTTP {status}", message, key)
+    cause = _describe(failure, f"HTTP {status}", message, key)
     if status == 404:
-        reason = f"{reason.rstrip('.')}. Check the role's model and base_url"
+        cause = f"{cause.rstrip('.')}. Check the role's model and base_url"
     pause = retry_after(headers, time.time())
     failed = CallFailed(
         failure,
-        reason,
+        cause,
+        server=provider,
         status=status,
         code=code,
         retry_after=_pause_in(details) if pause is None else pause,
@@ -165,7 +166,7 @@ def _with_usage_limit(failed: CallFailed, headers: Mapping[str, str], message: s
     if not is_awaited:
         cause = f"the account has no credit or quota left for {seconds / 86_400:.0f} days: {cause}"
     limit = CallFailed(
-        Failure.QUOTA, f"{failed.server}: {cause}", status=failed.status, code=failed.code, body=failed.body
+        Failure.QUOTA, cause, server=failed.server, status=failed.status, code=failed.code, body=failed.body
     )
     limit.usage_limit = seconds if is_awaited else None
     return limit
@@ -215,8 +216,8 @@ def said_failure(provider: str, body: object, key: str) -> CallFailed:
         failure = _BY_STATUS.get(int(code), Failure.SERVER if int(code) >= 500 else Failure.REJECTED)
     if _is_quota(body):
         failure = Failure.QUOTA
-    reason = _reason(provider, failure, code or "no code", message, key)
-    failed = CallFailed(failure, reason, retry_after=_pause_in(message), body=body)
+    cause = _describe(failure, code or "no code", message, key)
+    failed = CallFailed(failure, cause, server=provider, retry_after=_pause_in(message), body=body)
     return _with_usage_limit(failed, {}, message.replace(key, "[key]") if key else message)
 
 
@@ -229,15 +230,15 @@ async def drain(response: httpx2.Response) -> None:
                 pass
 
 
-def _reason(provider: str, failure: Failure, code: str, message: str, key: str) -> str:
+def _describe(failure: Failure, code: str, message: str, key: str) -> str:
     if failure is Failure.KEY:
         # Servers repeat part of the key in this message, so it is not repeated here.
-        return f"{provider}: the key is not accepted ({code}). Check the key of this provider"
+        return f"the key is not accepted ({code}). Check the key of this provider"
     said = f"({code}): {message}"
     said = said.replace(key, "[key]") if key else said
     if failure is Failure.QUOTA:
-        return f"{provider}: the account has no credit or quota left {said[:MAX_CAUSE_CHARS]}"
-    return f"{provider}: {failure.value.replace('_', ' ')} {said[:MAX_CAUSE_CHARS]}"
+        return f"the account has no credit or quota left {said[:MAX_CAUSE_CHARS]}"
+    return f"{failure.value.replace('_', ' ')} {said[:MAX_CAUSE_CHARS]}"
 
 
 def _said(body: object) -> tuple[str, str]:

@@ -15,8 +15,6 @@ from codeconvoy.workers.llm.clouds.routes import has_own_routes, model_in, to_cl
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.providers.servers import ServerAccess, is_same_server
 
-NO_CREDENTIALS = "no_credentials"
-"""The code of a failure to obtain credentials."""
 _SDK_HEADERS = re.compile(
     r"host|accept.*|content-.*|connection|user-agent|x-stainless-.*|anthropic-version|openai-(organization|project)"
 )
@@ -29,6 +27,14 @@ _AWS_REFUSAL = re.compile(
     re.IGNORECASE,
 )
 """AWS answers 403 both to bad credentials and to a missing permission."""
+
+
+class NoCredentials(CallFailed):
+    """The command or library that provides an account's credentials has failed."""
+
+    def __init__(self, server: str, error: Unavailable) -> None:
+        super().__init__(Failure.CONNECTION, str(error), server=server, code="no_credentials", is_sent=False)
+        self.error = error
 
 
 class ServerAuth(httpx2.Auth):
@@ -55,8 +61,7 @@ class ServerAuth(httpx2.Auth):
         try:
             return await self._access.renewed.get(refused) if self._access.renewed else None
         except Unavailable as error:
-            reason = f"{self._server}: {error}"
-            raise CallFailed(Failure.CONNECTION, reason, code=NO_CREDENTIALS, is_sent=False) from None
+            raise NoCredentials(self._server, error) from None
 
     @override
     async def async_auth_flow(
@@ -86,7 +91,7 @@ class ServerAuth(httpx2.Auth):
         try:
             url, body, region = self._route(request, grant)
         except BadInput as bad:
-            raise CallFailed(Failure.REJECTED, f"{self._server}: {bad}", is_sent=False) from bad
+            raise CallFailed(Failure.REJECTED, str(bad), server=self._server, is_sent=False) from bad
         headers = {
             name: value
             for name, value in request.headers.items()

@@ -56,7 +56,9 @@ class Account:
     headers: str = field(default="", repr=False)
     """Lines of `Name: value`."""
     unsupported: str = ""
-    """A setting that selects a way to the model which the worker lacks, and in a last line the remedy."""
+    """A setting that selects a way to the model which the worker lacks."""
+    remedy: str = ""
+    """What to do about `unsupported`."""
     query: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Parameters of every request, such as Azure's `api-version`."""
     source: TokenSource | None = field(default=None, repr=False)
@@ -95,6 +97,10 @@ class ServerAccess:
     cloud: Cloud | None = None
 
 
+class MissingKey(BadInput):
+    """A role's server needs a key, and none is set."""
+
+
 def access_of(role: Role, credentials: Credentials) -> ServerAccess:
     """Return how the server of a model's role is reached. A server with a `base_url` may need no key.
 
@@ -116,7 +122,7 @@ def access_of(role: Role, credentials: Credentials) -> ServerAccess:
     is_keyless = name == NO_KEY or ("base_url" in role.options and name.startswith(("$", "~")))
     needs_key = not is_keyless and ("key" in role.options or "base_url" not in role.options)
     if needs_key and not (key or token or lines or source):
-        raise BadInput(f"{place}.provider", f"there is no key {name!r} for {role.provider!r}", remedy)
+        raise MissingKey(f"{place}.provider", f"there is no key {name!r} for {role.provider!r}", remedy)
     if not re.fullmatch(r"[!-~]*", key + token):  # the HTTP client would quote it in its error
         reason = f"the key {name!r} has characters that no key has, such as spaces or typographic quotes"
         raise BadInput(f"{place}.provider", reason, remedy)

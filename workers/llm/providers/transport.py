@@ -30,7 +30,7 @@ async def request_to(server: str, seconds: float) -> AsyncIterator[None]:
         async with asyncio.timeout(seconds):
             yield
     except TimeoutError as error:
-        raise CallFailed(Failure.TIMEOUT, f"{server}: no reply within {seconds:.0f} s") from error
+        raise CallFailed(Failure.TIMEOUT, f"no reply within {seconds:.0f} s", server=server) from error
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:
         is_timeout = isinstance(error, httpx2.TimeoutException)
         raise connection_failure(server, error, is_timeout=is_timeout) from error
@@ -40,8 +40,8 @@ async def request_to(server: str, seconds: float) -> AsyncIterator[None]:
 
 def malformed(server: str, error: Exception) -> CallFailed:
     """Return the failure for an error while a reply was read. Nothing validates replies before that."""
-    reason = f"{server}: the reply has not the API's shape: {error}"
-    return CallFailed(Failure.GARBLED, reason[:MAX_CAUSE_CHARS])
+    cause = f"the reply has not the API's shape: {error}"
+    return CallFailed(Failure.GARBLED, cause[:MAX_CAUSE_CHARS], server=server)
 
 
 def json_in(response: httpx2.Response) -> object:

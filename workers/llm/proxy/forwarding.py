@@ -227,8 +227,8 @@ class ForwardingProvider(Provider):
             return replace(reply_of(self.name, request, "", Stop.FINISHED, None, request_id), body=body)
         partial = reader.partial
         if not (received.is_complete or partial.finish_reason):
-            reason = f"{self._server}: the server ended the stream in the middle of the reply"
-            raise CallFailed(Failure.INTERRUPTED, reason)
+            cause = "the server ended the stream in the middle of the reply"
+            raise CallFailed(Failure.INTERRUPTED, cause, server=self._server)
         stop = self._stop(reader, received.is_complete)
         reply = as_reply(partial, self.name, request, stop, request_id)
         return replace(
@@ -251,8 +251,8 @@ class ForwardingProvider(Provider):
         """Convert a response with an error status to a failure."""
         content = await response.aread()
         if response.is_redirect:
-            reason = f"{self._server}: it redirects to another address. Correct base_url"
-            return CallFailed(Failure.REJECTED, reason, status=502)
+            cause = "it redirects to another address. Correct base_url"
+            return CallFailed(Failure.REJECTED, cause, server=self._server, status=502)
         body = json_in(response) or content.decode("utf-8", "replace")
         return status_failure(self._server, response.status_code, response.headers, body, self._key)
 

@@ -44,7 +44,7 @@ class AdaptingProvider(Provider):
                 refused = await self._remember(failed.refused)
                 if failed.failure is not Failure.REJECTED or not failed.status:
                     # It may have cost something, so the next request counts as another try.
-                    raise CallFailed(Failure.INTERRUPTED, failed.reason) from failed
+                    raise CallFailed(Failure.INTERRUPTED, failed.cause, server=failed.server) from failed
         raise AssertionError("it returns or raises")
 
     async def _remember(self, refused: frozenset[str]) -> frozenset[str]:

@@ -173,7 +173,9 @@ class RecordedProvider(Provider):
         found: Reply | str | None = await poll(read, _LOOKS, request.deadline_seconds)
         if found is not None:
             return found
-        raise CallFailed(Failure.TIMEOUT, f"{self.name}: another worker asks the same, and has no reply yet")
+        raise CallFailed(
+            Failure.TIMEOUT, "another worker asks the same, and has no reply yet", server=self.name
+        )
 
     @asynccontextmanager
     async def _held(self, prompt: str, holder: str) -> AsyncIterator[None]:

@@ -5,7 +5,7 @@ Exponential Backoff And Jitter, 2015). The SDKs' own retries are off.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from itertools import takewhile
 
@@ -79,7 +79,8 @@ class RetryingProvider(Provider):
         try:
             return await self._tried(request, reasons)
         except CallFailed as failed:
-            failed.reason = counted(reasons)
+            if (times := len(list(takewhile(failed.reason.__eq__, reversed(reasons))))) > 1:
+                failed.append(f", {times} times")
             if failed.failure is Failure.RATE_LIMITED and failed.retryable:
                 remedy = "Wait, or lower the role's rate"
                 raise ModelUnavailable(failed.server, failed.cause, remedy) from failed
@@ -100,7 +101,7 @@ class RetryingProvider(Provider):
                 left = ends - clock()
                 try:
                     if left <= 0:
-                        raise CallFailed(Failure.TIMEOUT, f"{self.name}: no reply within the deadline")
+                        raise CallFailed(Failure.TIMEOUT, "no reply within the deadline", server=self.name)
                     return await self._provider.call(replace(request, deadline_seconds=left))
                 except CallFailed as failed:
                     reasons.append(failed.reason)
@@ -110,10 +111,3 @@ class RetryingProvider(Provider):
     @override
     async def close(self) -> None:
         await self._provider.close()
-
-
-def counted(reasons: Sequence[str]) -> str:
-    """Return the last of some reasons, with how often it came in a row."""
-    last = reasons[-1]
-    times = sum(1 for _ in takewhile(last.__eq__, reversed(reasons)))
-    return f"{last}, {times} times" if times > 1 else last

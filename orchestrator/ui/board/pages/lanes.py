@@ -46,7 +46,7 @@ class TimelineLane:
     @property
     def detail(self) -> str:
         """The reason for `status`, which is not repeated."""
-        return self.goal.reason.removeprefix(self.status).lstrip(",: ") if self.goal else self.task.detail
+        return self.goal.detail if self.goal else self.task.detail
 
     @property
     def is_open(self) -> bool:

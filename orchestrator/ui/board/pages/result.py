@@ -16,7 +16,14 @@ from codeconvoy.orchestrator.ui.board.pages.diff import (
     recipient_of,
 )
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.job_result import JobChanges, diff_of, read_job_changes, writer_of
+from codeconvoy.orchestrator.views.job_result import (
+    PARTLY_UNDONE,
+    WHOLLY_UNDONE,
+    JobChanges,
+    diff_of,
+    read_job_changes,
+    writer_of,
+)
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.undone import UndoneFiles, undone_files
 from codeconvoy.schemas.errors import ConvoyError
@@ -68,15 +75,16 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     files, notes = loaded or ([], found.notes)
     diff, published = diff_section(visit, "result", files), found.workspace.published
     may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
+    undone = {each.job_id: undo for each in found.jobs if (undo := undone_files(each.job_id, found.changes))}
+    if job.job_id in undone:  # the page says more about that
+        notes = [note for note in notes if note not in (PARTLY_UNDONE, WHOLLY_UNDONE)]
     return ShownResult(
         diff=diff,
         is_reading=loaded is None and not unread,
         unread=unread,
         notes=notes,
         weakening=[state for one in found.jobs for state in JobView(one).weakening_tasks],
-        undone={
-            one.job_id: undone for one in found.jobs if (undone := undone_files(one.job_id, found.changes))
-        },
+        undone=undone,
         jobs=len(found.jobs),
         is_settled=all(one.ended for one in found.jobs),
         branch=found.workspace.base.branch,

@@ -44,8 +44,7 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     before, after = earlier.job if earlier else None, view.job
     if after.imported is not None and (before is None or before.imported is None):
         files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
-        if after.imported.start:
-            yield plain(after.imported.start)
+        yield from _start(before, after)
         yield f"begins at commit {after.imported.commit[:12]}{files}"
         for skip in after.imported.skipped:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
@@ -58,6 +57,24 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
         yield ", ".join((count_line(campaign), *outlook(campaign)))
     if after.slots.lacks_money and not (before and before.slots.lacks_money):
         yield "the budget may not pay for all goals, so fewer agents work at once than --parallel allows"
+    yield from _assumptions(before, after)
+
+
+def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield the notices that are printed above the screen. It shows the others itself, while they apply."""
+    before, after = earlier.job if earlier else None, view.job
+    yield from _start(before, after)
+    for task_id, state in after.tasks.items():
+        yield from _preflight_warnings(before.tasks.get(task_id) if before else None, state)
+    yield from _assumptions(before, after)
+
+
+def _start(before: JobState | None, after: JobState) -> Iterator[str]:
+    if after.imported is not None and after.imported.start and (before is None or before.imported is None):
+        yield plain(after.imported.start)
+
+
+def _assumptions(before: JobState | None, after: JobState) -> Iterator[str]:
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
             yield f"assumed: {short_line(reason)}"
@@ -138,8 +155,15 @@ def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
         yield "preflight: trying the job's commands before any agent starts"
     if isinstance(new.result, Checked) and (old is None or old.result is None):
         yield f"preflight: {short_line(new.result.reason)}"
-        if new.result.executed:  # the further lines are warnings, not the output of a failed command
-            yield from map(plain, new.result.reason.splitlines()[1:])
+    yield from _preflight_warnings(old, new)
+
+
+def _preflight_warnings(old: TaskState | None, new: TaskState) -> Iterator[str]:
+    if not (is_preflight(new.task.work) and isinstance(new.result, Checked)):
+        return
+    # Unless the check has run, the further lines are the output of a failed command.
+    if new.result.executed and (old is None or old.result is None):
+        yield from map(plain, new.result.reason.splitlines()[1:])
 
 
 def _prepare_runs(before: JobState | None, after: JobState) -> Iterator[str]:

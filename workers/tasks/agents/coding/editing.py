@@ -189,7 +189,9 @@ class EditRound:
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         if objection is None and (failure := await self._check.failure(tree, reconciled.made.edits)):
-            objection = failed_check(self._check.command, failure.output, failure.cause)
+            objection = failed_check(
+                self._check.command, failure.output, failure.cause, failure.name_failed_tests()
+            )
             await self._weakening.note_failed_check(reconciled.made.edits, self._check.commands.setup)
         if objection is None:
             self._objection = ""

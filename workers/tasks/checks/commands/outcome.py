@@ -7,6 +7,7 @@ from typing import Self
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.tasks.checks.commands.causes import find_failed_tests
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport
 
 OUTPUT_CHARS = 8_000
@@ -92,6 +93,13 @@ class CommandOutcome:
     @property
     def timed_out(self) -> bool:
         return self.status is CheckOutcome.TIMED_OUT
+
+    def name_failed_tests(self) -> list[str]:
+        """Return the tests that have failed, by the report or else by the output."""
+        if self.status is not CheckOutcome.FAILED:
+            return []
+        reported = sorted(map(str, self.junit.failed)) if self.junit else []
+        return reported or find_failed_tests(self.excerpt or self.output)
 
     @property
     def has_verdict(self) -> bool:

@@ -17,6 +17,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.gate_records import Basis, CheckFailed, CheckOutcome, GateSettings, HeadChecked
 from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
@@ -284,17 +285,23 @@ class Gate:
 
     async def _reject_first(self, stack: Stack, blame: BlameFirst) -> None:
         head, entry, found = stack.head, stack.items[0].entry, blame.regressions
-        output, cause = blame.run.output, blame.run.cause
+        output, cause, named = blame.run.output, blame.run.cause, blame.run.name_failed_tests()
         if lost := sorted(found.lost):
             output += f"\n\nTests that run only without it: {', '.join(self._checks.test_names(lost))}"
-            cause = shorten(f"{first_names(lost, NAMED_TESTS)} did not run")
+            cause, named = shorten(f"{first_names(lost, NAMED_TESTS)} did not run"), []
         if tests := sorted(found.failed):
             output += f"\n\nTests that fail only with it: {', '.join(self._checks.test_names(tests))}"
-            cause = describe_failed(tests)
+            cause, named = describe_failed(tests), tests
         if blame.is_unproven:
             cause = "it fails without the change too, and its merge lands only with a check that passes"
-        cause = self._checks.clean(cause)
-        failed = CheckFailed(head=head.changes, proposal=entry.proposal, output=output, cause=cause)
+            named = []
+        failed = CheckFailed(
+            head=head.changes,
+            proposal=entry.proposal,
+            output=output,
+            cause=self._checks.clean(cause),
+            failed_tests=FailedTests.of(named, self._checks.clean),
+        )
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
         )

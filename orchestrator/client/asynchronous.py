@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
 from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
-from codeconvoy.orchestrator.hosting.local.leases import Say
+from codeconvoy.orchestrator.hosting.local.reservations import Say
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, locate
 from codeconvoy.orchestrator.views.job_report import JobEvent, JobReport, events_between, report_of
 from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff

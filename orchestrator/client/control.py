@@ -28,17 +28,17 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import (
     preview_here,
     submit_job,
 )
-from codeconvoy.orchestrator.hosting.local.leases import (
-    LeaseGrant,
+from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_patiently
+from codeconvoy.orchestrator.hosting.local.reservations import (
+    FleetGrant,
     Say,
     has_fleet,
     has_history,
     has_standing_fleet,
     has_working_fleet,
-    lease,
-    stored_lease,
+    reserve,
+    reserve_stored,
 )
-from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_patiently
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
@@ -52,7 +52,7 @@ class FleetVisit:
     """A connection to a fleet."""
 
     fleet: Fleet
-    grant: LeaseGrant | None
+    grant: FleetGrant | None
     """None on a standing fleet."""
 
 
@@ -115,7 +115,7 @@ class JobControl:
     @asynccontextmanager
     async def visit(self, *, writes: bool = False) -> AsyncIterator[FleetVisit]:
         """Connect to the fleet. A local one that is not up is started without agents."""
-        stored = stored_lease(self.settings, self.say, writes=writes, lingers=self.lingers)
+        stored = reserve_stored(self.settings, self.say, writes=writes, lingers=self.lingers)
         async with in_thread(stored) as grant, self._connect() as fleet:
             yield FleetVisit(fleet, grant)
 
@@ -151,7 +151,7 @@ class JobControl:
                 return await steer(self.steering(fleet))
 
         was_working = self.is_working
-        with stored_lease(self.settings, self.say, writes=True, lingers=self.lingers) as grant:
+        with reserve_stored(self.settings, self.say, writes=True, lingers=self.lingers) as grant:
             continuation = asyncio.run(run())
             yield continuation, _needs_workers(continuation, grant, was_working)
 
@@ -161,7 +161,7 @@ class JobControl:
         """Let a job go on without this process. Return its id, and a new job's workspace if known."""
 
         def keep_fleet(job_id: str) -> None:
-            with lease(self.settings, (), self.say, job_id, lingers=self.lingers) as grant:
+            with reserve(self.settings, (), self.say, job_id, lingers=self.lingers) as grant:
                 if grant is None and self.settings.notify:
                     self.say(
                         "Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY"
@@ -201,13 +201,13 @@ class JobControl:
             raise redis_unavailable(error) from error
 
 
-def is_idle(job: JobState, grant: LeaseGrant | None) -> bool:
+def is_idle(job: JobState, grant: FleetGrant | None) -> bool:
     """Return whether a job is open, but the fleet on demand has no workers for it, as after a reboot."""
     if grant is None or job.spec is None or job.ended:
         return False
     return not grant.running >= {*SERVICE_ROLES, *(() if job.ends_as else roles_asked(job.spec))}
 
 
-def _needs_workers(continuation: Continuation, grant: LeaseGrant | None, was_working: bool) -> bool:
+def _needs_workers(continuation: Continuation, grant: FleetGrant | None, was_working: bool) -> bool:
     job = continuation.job
     return continuation.is_in_new_job or is_idle(job, grant) or not (was_working or job.ended)

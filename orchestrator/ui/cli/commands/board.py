@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.fleet.connection import find_redactor, roles_of
 from codeconvoy.orchestrator.fleet.logs import kafka_client, log_to_stderr
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.data_directory import create_data
-from codeconvoy.orchestrator.hosting.local.leases import has_fleet, lease
+from codeconvoy.orchestrator.hosting.local.reservations import has_fleet, reserve
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
 from codeconvoy.orchestrator.ui.board.address import (
@@ -79,7 +79,7 @@ def board(
             )
         )
         components = READERS if read_only else (*FOLDS, *SERVICE_ROLES)
-        if stack.enter_context(lease(settings, components, print_note)) is not None and not read_only:
+        if stack.enter_context(reserve(settings, components, print_note)) is not None and not read_only:
             print_note("The jobs that you start here go on without this board. Stop them: convoy down")
         stack.enter_context(nullcontext() if read_only else announced(options))
         asyncio.run(_serve_until_signal(options))

@@ -3,7 +3,7 @@
 The command line maps them to exit codes; the engines map them to "stop", "retry" or "dead letter".
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -170,6 +170,14 @@ class CheckStillFails(AgentError):
     def __init__(self, reason: str, cause: str, failed_tests: Sequence[str]) -> None:
         super().__init__(reason, retryable=True)
         self.cause, self.failed_tests = cause, failed_tests
+
+
+class FilesNotMerged(AgentError):
+    """A strategy can't merge some files. `reasons` has the reason for each path."""
+
+    def __init__(self, reasons: Mapping[str, str]) -> None:
+        super().__init__("; ".join(f"{path}: {reason}" for path, reason in reasons.items()))
+        self.paths = tuple(reasons)
 
 
 class OverBudget(AgentError):

@@ -4,6 +4,7 @@ import re
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.deprecated.unmerged_paths import names_in_reason
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job.campaign.progress import Pilot
@@ -14,7 +15,7 @@ from codeconvoy.schemas.job_spec import JobMode, JobSpec
 from codeconvoy.schemas.reasons import FailsAtGate, Reason
 from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
 
-_CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst|txt))?: ")
+_CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst|txt))?\Z")
 
 
 def wants_gate(spec: JobSpec) -> bool:
@@ -94,7 +95,8 @@ def check_feedback(answer: Answer, *, is_final: bool) -> Reason:
 
 def conflict_advice(state: TaskState, answer: Answer) -> str:
     """Return a remedy if a task has run out of rounds over a changelog, which each change tends to edit."""
-    if not (state.task.terms.is_gated and _CHANGELOG.search(answer.reason)):
+    paths = names_in_reason(answer.reason) if answer.unmerged is None else answer.unmerged
+    if not (state.task.terms.is_gated and any(map(_CHANGELOG.search, paths))):
         return ""
     return "\nSet `merge=union` for the changelog in .gitattributes to keep the lines of both sides"
 

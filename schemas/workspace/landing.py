@@ -553,20 +553,29 @@ def _on_unmerged(
     conflict = known.conflict
     if conflict is None or unmerged.merge != conflict.merge:
         return workspace, IGNORED
-    return _fail_strategy(workspace, record, known, conflict, unmerged.reason)
+    return _fail_strategy(workspace, record, known, conflict, unmerged.reason, unmerged.paths)
 
 
 def _fail_strategy(
-    workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict, reason: str
+    workspace: Workspace,
+    record: ProposalRecord,
+    known: Round,
+    conflict: Conflict,
+    reason: str,
+    paths: tuple[str, ...] | None = None,
 ) -> tuple[Workspace, Verdict]:
     """Go on to the next strategy, since the present one has failed."""
     failed = Tried(strategy=conflict.merge.strategy, reason=reason[:MAX_REASON_CHARS])
     after = msgspec.structs.replace(conflict, tried=(*conflict.tried, failed), overtaken=0)
-    return _try_next(workspace, record, known, after)
+    return _try_next(workspace, record, known, after, paths)
 
 
 def _try_next(
-    workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict
+    workspace: Workspace,
+    record: ProposalRecord,
+    known: Round,
+    conflict: Conflict,
+    unmerged: tuple[str, ...] | None = None,
 ) -> tuple[Workspace, Verdict]:
     """Go on to the next strategy of a conflict; send the proposal back if a worker can't carry it out."""
     following = conflict.next
@@ -581,7 +590,9 @@ def _try_next(
     if strategy is None or strategy not in IN_WORKERS:
         reason = conflict.tried[-1].reason if conflict.tried else "files that it edits have changed since"
         answer = _answer(workspace, AnswerKind.SENT_BACK, reason)
-        sent_back = msgspec.structs.replace(answer, tried=conflict.tried, strategies=following)
+        sent_back = msgspec.structs.replace(
+            answer, tried=conflict.tried, strategies=following, unmerged=unmerged
+        )
         return _settle(workspace, record, known, sent_back)
     return _start_merge(workspace, record, known, msgspec.structs.replace(conflict, next=rest), strategy)
 

@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol
 
+import msgspec
 from cachetools import FIFOCache
 from typing_extensions import override
 
@@ -28,6 +29,7 @@ from codeconvoy.schemas.errors import (
     BadInput,
     CheckStillFails,
     Exhausted,
+    FilesNotMerged,
     OverBudget,
     Paused,
     Refused,
@@ -66,6 +68,7 @@ VISIBLE_SECONDS = 10.0
 """How long a task waits until the one before it on the same file is decided."""
 MAX_REMEMBERED = 1_000
 """Files whose last task is remembered."""
+MAX_UNMERGED_PATHS = 50
 MAX_DELAYS = 10_000
 """The number of rounds whose delays are remembered."""
 DELAYED_TRIES = 3
@@ -270,15 +273,11 @@ class TaskHandler(Handler):
                 task.deadline_seconds,
                 is_paused=partial(self._pauses.is_paused, task),
             )
-        except CheckStillFails as error:
-            payload = self._void_for_check(error)
         except AgentError as error:
             if kind_of(task.work).continues_round and error.retryable and clock() < ends:
                 # A strategy is given up for what is in the conflict, not for an outage of its merger.
                 raise Unavailable(task.role, error.reason, "It is retried") from error
-            payload = failure(
-                task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
-            )
+            payload = self._failure_by(task, error)
         except BadInput as bad:
             payload = failure(task, str(bad), refusal=Refusal.of(bad))
         except Unavailable as unavailable:
@@ -318,15 +317,17 @@ class TaskHandler(Handler):
         reason = f"its edits are too large: {excess}. Leave out generated files. {patch_hint(task.task_id)}"
         return failure(task, reason, is_retryable=True)
 
-    def _void_for_check(self, error: CheckStillFails) -> Void:
-        clean = partial(clean_text, redact=self._redact)
-        return Void(
-            reason=error.reason,
-            is_retryable=True,
-            usage=error.usage,
-            check_cause=clean(error.cause),
-            failed_tests=FailedTests.of(error.failed_tests, clean),
+    def _failure_by(self, task: Task, error: AgentError) -> ProposalPayload:
+        payload = failure(
+            task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
         )
+        clean = partial(clean_text, redact=self._redact)
+        if isinstance(error, FilesNotMerged) and isinstance(payload, Unmerged):
+            return msgspec.structs.replace(payload, paths=tuple(map(clean, error.paths[:MAX_UNMERGED_PATHS])))
+        if isinstance(error, CheckStillFails) and isinstance(payload, Void):
+            tests = FailedTests.of(error.failed_tests, clean)
+            return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)
+        return payload
 
     def _record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
         return self._writer.record(task, redact_payload(payload, self._redact))
@@ -374,7 +375,7 @@ def failure(
     """Return the answer to a task that can't be done."""
     if kind_of(task.work).failure is Unmerged:
         assert task.merge is not None, "only a merge has a try that can fail"
-        return Unmerged(merge=task.merge, reason=reason)
+        return Unmerged(merge=task.merge, reason=reason, paths=())
     return Void(
         reason=reason, is_retryable=is_retryable, is_over_budget=is_over_budget, refusal=refusal, usage=usage
     )

@@ -12,7 +12,6 @@ linger for the next command.
 """
 
 import os
-import re
 import select
 import socket
 import subprocess
@@ -24,7 +23,7 @@ from typing import IO
 
 import msgspec
 
-from codeconvoy.orchestrator.fleet.connection import find_connection
+from codeconvoy.orchestrator.fleet.connection import find_connection, find_redactor
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import duration
@@ -186,7 +185,7 @@ def reserve(
             while process.poll() is None:
                 wait.pause()
             kind = BadInput if process.returncode == 2 else Unavailable
-            raise kind("fleet", *_why_it_ended(_log(settings.data)))
+            raise kind("fleet", *_why_it_ended(settings.data))
         wait.pause()  # another fleet is starting or stopping
     yield None
 
@@ -318,6 +317,7 @@ def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket
     argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)
     log = _log(settings.data)
     log.write_bytes(b"")
+    _failure_file(settings.data).unlink(missing_ok=True)
     ours, theirs = socket.socketpair()
     with theirs, log.open("ab") as output:
         return ours, subprocess.Popen(
@@ -363,12 +363,29 @@ def _log(data: Path) -> Path:
     return data / "logs" / "own-fleet.log"
 
 
-def _why_it_ended(log: Path) -> tuple[str, str]:
-    """Return the reason and the remedy that the fleet has printed, or else its last line."""
+def _failure_file(data: Path) -> Path:
+    return _log(data).with_suffix(".failure")
+
+
+@contextmanager
+def noting_failure(data: Path) -> Iterator[None]:
+    """Store the error that ends a fleet in the background, for the command that has started it."""
+    try:
+        yield
+    except (BadInput, Unavailable) as error:
+        subject = error.field if isinstance(error, BadInput) else error.service
+        texts = map(find_redactor(os.environ), (f"{subject}: {error.reason}", error.remedy))
+        with suppress(OSError):  # the disk may be full, which `_why_it_ended` finds out
+            _failure_file(data).write_bytes(msgspec.json.encode(list(texts)))
+        raise
+
+
+def _why_it_ended(data: Path) -> tuple[str, str]:
+    """Return the reason and the remedy that the fleet has stored, or else the last line of its log."""
+    with suppress(OSError, msgspec.DecodeError):
+        return decoding.from_json(_failure_file(data).read_bytes(), type=tuple[str, str])
+    log = _log(data)
     output = log.read_text(errors="replace")
-    errors: list[tuple[str, str]] = re.findall(r"^Error: (.+)\nRemedy: (.+)$", output, re.MULTILINE)
-    if errors:
-        return errors[-1]
-    if full := find_full_disk([log.parent.parent.absolute()]):  # then its log may be empty
+    if full := find_full_disk([data.absolute()]):  # then its log may be empty
         return full.reason, "Make room, or set CONVOY_DATA"
     return (output.strip().splitlines() or ["it ended at once"])[-1], f"See {log}, or run `convoy up`"

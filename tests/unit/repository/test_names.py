@@ -32,3 +32,21 @@ def test_first_lines_say_what_a_thing_is() -> None:
         and (ast.get_docstring(node) or "").startswith(("Reads nothing", "Writes nothing", "See `"))
     ]
     assert empty == []
+
+
+def test_no_reason_or_remedy_is_taken_apart() -> None:
+    """Pass a code or a field instead. This finds only the direct form, such as `error.reason.split(…)`."""
+    parsers = {"startswith", "endswith", "removeprefix", "removesuffix", "replace"}
+    parsers |= {"split", "rsplit", "partition", "rpartition"}
+    calls = [
+        (name, ast.unparse(node))
+        for name, tree in modules()
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Call)
+        and isinstance(method := node.func, ast.Attribute)
+        and method.attr in parsers
+        and isinstance(method.value, ast.Attribute)
+        and method.value.attr in ("reason", "remedy", "cause")
+        and [ast.unparse(argument) for argument in node.args] not in ([], [repr("\n")])  # words and lines
+    ]
+    assert calls == []

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, FilesNotMerged
 from codeconvoy.schemas.events import Entry, Strategy, Usage
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.merge_rules import needs_check
@@ -80,7 +80,7 @@ class MergeTasks(Executor):
             )
         if merged.clashes:
             if work.merge.strategy is not Strategy.SEMANTIC or self._agent is None:
-                raise AgentError("; ".join(f"{clash.path}: {clash.reason}" for clash in merged.clashes))
+                raise FilesNotMerged({clash.path: clash.reason for clash in merged.clashes})
             merged, usage = await self._ask(self._agent, task, proposed, sides, merged)
         await asyncio.to_thread(_check, merged.merged)
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
@@ -121,13 +121,13 @@ class MergeTasks(Executor):
             context = merge_context(task, clash, intents_of(changes, clash.path), author, sides.now.number)
             answer = await agent.work(context)
             if not isinstance(answer, Edits) or len(answer.files) != 1 or answer.files[0].content is None:
-                raise AgentError(f"{clash.path}: a merge is the content of its one file")
+                raise FilesNotMerged({clash.path: "a merge is the content of its one file"})
             content = answer.files[0].content
             assert clash.sides is not None
             if refusal := context.merge.partial.refusal(content) if context.merge else "":
-                raise AgentError(f"{clash.path}: {refusal}")
+                raise FilesNotMerged({clash.path: refusal})
             if lost := "" if DROPPED in answer.summary else lost_by_merge(clash.path, clash.sides, content):
-                raise AgentError(f"{clash.path}: the merge lost what one side has: {lost}")
+                raise FilesNotMerged({clash.path: f"the merge lost what one side has: {lost}"})
             files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
             done.append(MergedFile(clash.path, content, clash.sides))
             usages.append(answer.usage)
@@ -151,7 +151,7 @@ def merge_context(
     """
     sides = clash.sides
     if sides is None:
-        raise AgentError(f"{clash.path}: {clash.reason}")
+        raise FilesNotMerged({clash.path: clash.reason})
 
     def seen(content: bytes | None) -> SeenFile:
         entry = None if content is None else Entry(blob=blob_id(content), mode=clash.mode)

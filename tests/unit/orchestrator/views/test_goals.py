@@ -1,18 +1,22 @@
 """Each goal has one state and one reason, whatever tasks work for it."""
 
-import pytest
-
+from codeconvoy.orchestrator.views.agent_phrases import describe_answer, describe_step
 from codeconvoy.orchestrator.views.goals import GoalState, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.sentences import describe_answer, describe_step, sentence
 from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
+
+TAX_FAILS = {
+    "check_cause": "tests/t.py::test_tax failed",
+    "failed_tests": FailedTests(names=("tests/t.py::test_tax",), count=1),
+}
 
 
 def world_of(*goals: str, **fields: object) -> JobWorld:
@@ -34,7 +38,7 @@ def test_checks_and_merges_are_states_of_their_goal():
     world.imports()
     paging, rename = world.waiting()
     world.queues(paging)
-    world.answer(rename, AnswerKind.SENT_BACK, check_output="E", check_cause="tests/t.py::test_tax failed")
+    world.answer(rename, AnswerKind.SENT_BACK, check_output="E", **TAX_FAILS)
     assert standings(world) == [
         (GoalState.LANDING, "waits for the check"),
         (GoalState.SENT_BACK, "sent back: test_tax fails"),
@@ -82,24 +86,29 @@ def test_a_file_whose_change_was_taken_back_has_not_landed():
     world.answer_voids()
     rejected, failed, stopped = standings(world)
     assert (rejected[0], stopped[0]) == (GoalState.FAILED, GoalState.STOPPED)
-    assert failed == (GoalState.FAILED, "failed: HTTP 401 (wrong key)")
+    assert failed == (GoalState.FAILED, "failed: openai: HTTP 401: wrong key")
 
 
-@pytest.mark.parametrize(
-    ("stored", "shown"),
-    [
-        ("in 3 rounds: codex: exit status 1: Error: no key\nmore", "exit status 1 (Error, no key), 3 times"),
-        ("Claude Code: the check fails with its edits: t.py::test_tax failed", "test_tax fails"),
-        ("Gemini CLI: api.py: F821: Undefined name", "api.py (F821, Undefined name)"),
-        ("changed since snapshot 4: a.py", "a.py changed in the meantime"),
-        ("the check fails once this change is combined with all that has landed:\nout", "the check fails"),
-        ("the check fails once this change is combined with all that has landed: a, b failed", "a, b fail"),
-        ("the proposal is too large for snapshot 3", "the change is too large for change 3"),
-        ("https://example.org is unavailable", "https://example.org is unavailable"),
-    ],
-)
-def test_a_reason_is_a_sentence(stored, shown):
-    assert sentence(stored) == shown
+def test_a_code_survives_further_rounds_and_an_escalation():
+    world = world_of("Rename TAX", max_rounds=2, escalate="opus")
+    world.imports()
+    shown = []
+    for _ in range(4):
+        task = world.one(EditWork)[0]
+        world.answer(task, AnswerKind.VOID, reason="in any words", is_retryable=True, **TAX_FAILS)
+        shown += [reason for _, reason in standings(world)]
+    assert shown[1::2] == ["opus takes over: test_tax fails, 2 times", "failed: test_tax fails, 2 times"]
+    assert world.state.tasks[task.task_id].reason == "in 2 rounds: in any words"
+
+
+def test_a_reason_without_a_code_is_shown_as_it_is_and_clears_the_earlier_code():
+    world = world_of("Rename TAX", max_rounds=2)
+    world.imports()
+    world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, check_output="E", **TAX_FAILS)
+    world.void(world.one(EditWork)[0], "in 3 rounds: the check fails with its edits: a failed\nmore")
+    (goal,) = goals_of(JobView(world.state))
+    assert goal.detail == "in 3 rounds: the check fails with its edits: a failed"
+    assert goal.reason == f"failed: {goal.detail}"
 
 
 def test_steps_are_phrases():

@@ -87,10 +87,16 @@ def test_a_failed_check_costs_a_round_and_its_author_gets_the_output() -> None:
 
 
 @pytest.mark.parametrize(("path", "is_advised"), [("docs/CHANGES.rst", True), ("history.py", False)])
-def test_a_task_that_is_stuck_on_a_changelog_names_the_remedy(path: str, is_advised: bool) -> None:
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_task_that_is_stuck_on_a_changelog_names_the_remedy(
+    path: str, is_advised: bool, is_old: bool
+) -> None:
     world = started(max_rounds=1)
     task, _ = world.one(EditWork)
-    world.send_back(task, f"{path}: both sides have changed the same lines")
+    if is_old:
+        world.send_back(task, f"{path}: both sides have changed the same lines")
+    else:
+        world.answer(task, AnswerKind.SENT_BACK, reason="news: in any words", unmerged=(path,))
     assert ("merge=union" in world.state.tasks[task.task_id].reason) == is_advised
 
 

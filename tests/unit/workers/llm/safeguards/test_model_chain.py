@@ -34,7 +34,6 @@ from codeconvoy.workers.llm.safeguards.concurrency import (
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, LineTooLong, Rates
 from codeconvoy.workers.llm.safeguards.recorded_replies import LEASE_SECONDS, RecordedProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
-from codeconvoy.workers.llm.safeguards.retry import counted as counted_reasons
 from codeconvoy.workers.llm.safeguards.shared_state import FallbackCells, LocalCells
 from tests.support.scripted_provider import MemoryReplies, Server, clock, request, virtually
 
@@ -123,7 +122,7 @@ def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
 @pytest.mark.parametrize("failure", [Failure.GARBLED, Failure.INTERRUPTED])
 def test_replies_that_cannot_be_read_open_nothing_and_leave_their_cause(failure: Failure) -> None:
     async def go() -> None:
-        server = Server(lambda now: CallFailed(failure, "s: no finish reason") if now < 50 else None)
+        server = Server(lambda now: CallFailed(failure, "no finish reason", server="s") if now < 50 else None)
         cells: LocalCells[BreakerState] = LocalCells(clock)
         provider = RetryingProvider(BreakingProvider(server, "m", cells, LIMITS))
         for _ in range(3):
@@ -152,9 +151,14 @@ def test_a_breaker_keeps_a_short_cause_without_secrets() -> None:
 
 
 def test_only_equal_failures_in_a_row_are_counted() -> None:
-    assert counted_reasons(["a"]) == "a"
-    assert counted_reasons(["a", "b"]) == "b"
-    assert counted_reasons(["a", "b", "b"]) == "b, 2 times"
+    async def go(causes: str) -> str:
+        failures = (CallFailed(Failure.SERVER, cause) for cause in causes)
+        with pytest.raises(CallFailed) as raised:
+            await RetryingProvider(Server(lambda now: next(failures))).call(request())
+        return raised.value.reason
+
+    assert virtually(lambda: go("bab")) == "b"
+    assert virtually(lambda: go("abb")) == "b, 2 times"
 
 
 def test_while_it_is_open_no_attempt_is_made_and_none_counts() -> None:

@@ -75,5 +75,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """See `Proposed.changed_tests`; set if the proposal has landed."""
     failed_tests: FailedTests | None = None
     """The tests that `check_cause` names, if any."""
-    unmerged: tuple[str, ...] | None = None
+    unmerged: tuple[str, ...] = ()
     """The `Unmerged.paths` of the last strategy in `tried`."""

@@ -7,6 +7,7 @@ only the first is there counts at the estimate in it, which a long call raises f
 
 import math
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 import msgspec
 
@@ -155,16 +156,28 @@ def cap_of(budget: Budget) -> Amounts:
 
 def of_budget(amounts: Amounts, budget: Budget) -> str:
     """Format the use of each cap, such as `$1.20 of $5.00, 300 of 1,000 tokens`."""
-    parts = []
-    if budget.usd:
-        parts.append(f"{dollars(amounts.usd)} of {dollars(budget.usd)}")
-    elif budget.task_usd:
-        parts.append(dollars(amounts.usd))
+    return ", ".join(map(str, cap_uses(amounts, budget)))
+
+
+class CapUse(NamedTuple):
+    """The formatted use of one cap of a budget."""
+
+    amount: str
+    limit: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.amount} of {self.limit}" if self.limit else self.amount
+
+
+def cap_uses(amounts: Amounts, budget: Budget) -> list[CapUse]:
+    uses = []
+    if budget.usd or budget.task_usd:
+        uses.append(CapUse(dollars(amounts.usd), dollars(budget.usd) if budget.usd else ""))
     if budget.tokens:
-        parts.append(f"{amounts.tokens:,} of {budget.tokens:,} tokens")
+        uses.append(CapUse(f"{amounts.tokens:,}", f"{budget.tokens:,} tokens"))
     if budget.seconds:
-        parts.append(f"{amounts.ms / 1000:,.1f} of {budget.seconds:,} model seconds")
-    return ", ".join(parts)
+        uses.append(CapUse(f"{amounts.ms / 1000:,.1f}", f"{budget.seconds:,} model seconds"))
+    return uses
 
 
 def dollars(usd: float) -> str:

@@ -3,7 +3,7 @@
 The command line maps them to exit codes; the engines map them to "stop", "retry" or "dead letter".
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -173,11 +173,11 @@ class CheckStillFails(AgentError):
 
 
 class FilesNotMerged(AgentError):
-    """A strategy can't merge some files. `reasons` has the reason for each path."""
+    """A strategy can't merge some files. Each of the `failures` is a path and a reason."""
 
-    def __init__(self, reasons: Mapping[str, str]) -> None:
-        super().__init__("; ".join(f"{path}: {reason}" for path, reason in reasons.items()))
-        self.paths = tuple(reasons)
+    def __init__(self, *failures: tuple[str, str]) -> None:
+        super().__init__("; ".join(f"{path}: {reason}" for path, reason in failures))
+        self.paths = tuple(dict(failures))
 
 
 class OverBudget(AgentError):

@@ -229,8 +229,8 @@ class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
     merge: MergeTry
     reason: str
-    paths: tuple[str, ...] | None = None
-    """The first files that could not be merged. None in old records, and if no worker has answered."""
+    paths: tuple[str, ...] = ()
+    """The first files that could not be merged; empty in old records."""
 
 
 class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Void"):

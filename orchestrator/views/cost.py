@@ -2,18 +2,18 @@
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.schemas.budget import NANO, dollars, limits_money, of_budget
+from codeconvoy.schemas.budget import NANO, CapUse, cap_uses, dollars, limits_money
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import JobState
 
 
-def budget_line(job: JobState) -> str:
+def budget_parts(job: JobState) -> list[CapUse | str]:
     """Describe the spent part of a job's budget, and what calls in flight may cost; empty if it has none."""
     if job.spec is None or not has_ledger(job):
-        return ""
+        return []
     ledger = job.ledger
-    parts = [of_budget(ledger.spent, job.spec.budget)]
+    parts: list[CapUse | str] = [*cap_uses(ledger.spent, job.spec.budget)]
     if ledger.spent.nano_usd and not limits_money(job.spec.budget):
         parts.append(dollars(ledger.spent.usd))
     if assumed := sum(ledger.assumed.values()):
@@ -22,12 +22,12 @@ def budget_line(job: JobState) -> str:
         open_usd = (ledger.total.nano_usd - ledger.spent.nano_usd) / NANO
         amount = dollars(open_usd) if open_usd else "more"
         parts.append(f"{amount} assumed for {counted(len(ledger.open), 'unfinished call')}")
-    return ", ".join(parts)
+    return parts
 
 
 def cost_line(view: JobView) -> str:
     """Describe what a job has cost, for its summary; empty if it has no budget and no cost."""
-    if line := budget_line(view.job):
+    if line := ", ".join(map(str, budget_parts(view.job))):
         return f"{line}, in {counted(view.job.ledger.calls, 'call')}"
     return f"{dollars(usd)}, without a budget" if (usd := view.usd) else ""
 

@@ -95,7 +95,7 @@ def check_feedback(answer: Answer, *, is_final: bool) -> Reason:
 
 def conflict_advice(state: TaskState, answer: Answer) -> str:
     """Return a remedy if a task has run out of rounds over a changelog, which each change tends to edit."""
-    paths = names_in_reason(answer.reason) if answer.unmerged is None else answer.unmerged
+    paths = answer.unmerged or names_in_reason(answer.reason)
     if not (state.task.terms.is_gated and any(map(_CHANGELOG.search, paths))):
         return ""
     return "\nSet `merge=union` for the changelog in .gitattributes to keep the lines of both sides"

@@ -562,7 +562,7 @@ def _fail_strategy(
     known: Round,
     conflict: Conflict,
     reason: str,
-    paths: tuple[str, ...] | None = None,
+    paths: tuple[str, ...] = (),
 ) -> tuple[Workspace, Verdict]:
     """Go on to the next strategy, since the present one has failed."""
     failed = Tried(strategy=conflict.merge.strategy, reason=reason[:MAX_REASON_CHARS])
@@ -575,7 +575,7 @@ def _try_next(
     record: ProposalRecord,
     known: Round,
     conflict: Conflict,
-    unmerged: tuple[str, ...] | None = None,
+    unmerged: tuple[str, ...] = (),
 ) -> tuple[Workspace, Verdict]:
     """Go on to the next strategy of a conflict; send the proposal back if a worker can't carry it out."""
     following = conflict.next

@@ -54,14 +54,14 @@ from codeconvoy.schemas.proposals import (
 from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact, clean_text
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.engine.handler import AWAY, Handler
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
-from codeconvoy.workers.tasks.redact_results import MAX_CHARS, redact_payload
+from codeconvoy.workers.tasks.redact_results import MAX_CHARS, clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end, run_while
 
 VISIBLE_SECONDS = 10.0
@@ -375,7 +375,7 @@ def failure(
     """Return the answer to a task that can't be done."""
     if kind_of(task.work).failure is Unmerged:
         assert task.merge is not None, "only a merge has a try that can fail"
-        return Unmerged(merge=task.merge, reason=reason, paths=())
+        return Unmerged(merge=task.merge, reason=reason)
     return Void(
         reason=reason, is_retryable=is_retryable, is_over_budget=is_over_budget, refusal=refusal, usage=usage
     )

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.ui.board import text, urls
 from codeconvoy.orchestrator.ui.board.markdown import render_markdown
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
-from codeconvoy.orchestrator.views.cost import budget_line, cents, cost_of
+from codeconvoy.orchestrator.views.cost import budget_parts, cents, cost_of
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -45,7 +45,7 @@ class Renderer:
         helpers = (
             *(urls.job_url, urls.task_url, urls.change_url, urls.file_url, urls.conflict_url),
             *(text.ago, text.short_duration, text.terminal_text, text.money),
-            *(counted, dollars, budget_line, cents, cost_of, short_form, describe_findings, kind_of),
+            *(counted, dollars, budget_parts, cents, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title),
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}

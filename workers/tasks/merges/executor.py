@@ -80,7 +80,7 @@ class MergeTasks(Executor):
             )
         if merged.clashes:
             if work.merge.strategy is not Strategy.SEMANTIC or self._agent is None:
-                raise FilesNotMerged({clash.path: clash.reason for clash in merged.clashes})
+                raise FilesNotMerged(*((clash.path, clash.reason) for clash in merged.clashes))
             merged, usage = await self._ask(self._agent, task, proposed, sides, merged)
         await asyncio.to_thread(_check, merged.merged)
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
@@ -121,13 +121,13 @@ class MergeTasks(Executor):
             context = merge_context(task, clash, intents_of(changes, clash.path), author, sides.now.number)
             answer = await agent.work(context)
             if not isinstance(answer, Edits) or len(answer.files) != 1 or answer.files[0].content is None:
-                raise FilesNotMerged({clash.path: "a merge is the content of its one file"})
+                raise FilesNotMerged((clash.path, "a merge is the content of its one file"))
             content = answer.files[0].content
             assert clash.sides is not None
             if refusal := context.merge.partial.refusal(content) if context.merge else "":
-                raise FilesNotMerged({clash.path: refusal})
+                raise FilesNotMerged((clash.path, refusal))
             if lost := "" if DROPPED in answer.summary else lost_by_merge(clash.path, clash.sides, content):
-                raise FilesNotMerged({clash.path: f"the merge lost what one side has: {lost}"})
+                raise FilesNotMerged((clash.path, f"the merge lost what one side has: {lost}"))
             files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
             done.append(MergedFile(clash.path, content, clash.sides))
             usages.append(answer.usage)
@@ -151,7 +151,7 @@ def merge_context(
     """
     sides = clash.sides
     if sides is None:
-        raise FilesNotMerged({clash.path: clash.reason})
+        raise FilesNotMerged((clash.path, clash.reason))
 
     def seen(content: bytes | None) -> SeenFile:
         entry = None if content is None else Entry(blob=blob_id(content), mode=clash.mode)
@@ -193,12 +193,12 @@ def merged_edits(
 def _check(merged: Sequence[MergedFile]) -> None:
     """Refuse a merge that is clean and broken, or too large."""
     against = [
-        f"{file.path}: {one}" for file in merged for one in objections(file.path, file.content, file.sides)
+        (file.path, text) for file in merged for text in objections(file.path, file.content, file.sides)
     ]
     against += [
-        f"{file.path}: it has {len(file.content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}"
+        (file.path, f"it has {len(file.content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}")
         for file in merged
         if len(file.content) > MAX_PROPOSAL_BYTES
     ]
     if against:
-        raise AgentError("; ".join(against))
+        raise FilesNotMerged(*against)

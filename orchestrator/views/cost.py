@@ -2,7 +2,7 @@
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.schemas.budget import NANO, CapUse, cap_uses, dollars, limits_money
+from codeconvoy.schemas.budget import NANO, CapUse, cap_uses, dollars, limits_money, of_budget
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import JobState

@@ -13,7 +13,9 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
+    CheckStillFails,
     Exhausted,
+    FilesNotMerged,
     OverBudget,
     Refused,
     TooLarge,
@@ -31,6 +33,7 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
 )
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.tasks import CheckWork, EditWork, MergeWork, PublishWork, Task, Work
 from codeconvoy.workers.llm.provider import CallFailed, Failure
@@ -364,6 +367,23 @@ def test_an_outage_uses_up_no_strategy_and_no_round_of_publishing(work: Work, er
         assert fact.payload.merge == (work == MERGE)
 
     asyncio.run(run())
+
+
+def test_a_failed_merge_names_its_files() -> None:
+    world = _in_conflict(Agent(_raises(FilesNotMerged(("a", "x"), ("a", "y")))))
+    asyncio.run(world.do(_merge()))
+    assert world.log.records[-1].payload == Unmerged(merge=FIRST, reason="a: x; a: y", paths=("a",))
+
+
+def test_a_failed_check_names_its_tests_without_secrets() -> None:
+    test = "test_a[ghp_aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dE3fG5]"
+    world = World(Agent(_raises(CheckStillFails("why", f"{test} failed", [test, "b", "c", "d"]))))
+    asyncio.run(world.do(a_task()))
+    void = world.log.records[-1].payload
+    assert void.check_cause.startswith("test_a[") and "aB3dE5" not in repr(void)
+    assert void.failed_tests == FailedTests(
+        names=(void.check_cause.removesuffix(" failed"), "b", "c"), count=4
+    )
 
 
 def test_a_merge_that_takes_all_its_time_makes_room_for_the_next_strategy() -> None:

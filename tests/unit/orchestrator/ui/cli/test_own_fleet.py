@@ -1,6 +1,7 @@
 """How commands start a fleet on demand, and what a signal does to their job."""
 
 import asyncio
+import shutil
 import signal
 import sys
 from types import SimpleNamespace
@@ -55,12 +56,21 @@ def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
     ("script", "kind", "message"),
     [
         ("echo 'Out of memory'; exit 1", Unavailable, "Out of memory. See"),
-        ("printf 'Error: data: old\\nRemedy: Migrate\\nBye\\n'; exit 2", BadInput, "data: old. Migrate$"),
+        (
+            'mv "${0%/*}/noted" "${0%/*}/logs/own-fleet.failure"; echo Bye; exit 2',
+            BadInput,
+            "data: old. Migrate$",
+        ),
     ],
 )
 def test_a_fleet_that_does_not_start_is_reported_with_its_reason(
     settings, monkeypatch, script, kind, message
 ):
+    (settings.data / "logs").mkdir(exist_ok=True)
+    with pytest.raises(BadInput), reservations.noting_failure(settings.data):
+        raise BadInput("data", "old", "Migrate")
+    # One copy is left from an earlier start, and must not be reported.
+    shutil.copy(settings.data / "logs" / "own-fleet.failure", settings.data / "noted")
     program = settings.data / "python"
     program.write_text(f"#!/bin/sh\n{script}\n")
     program.chmod(0o755)

@@ -25,6 +25,7 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Asked, Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from codeconvoy.schemas.workspace.state import GateState
@@ -89,7 +90,8 @@ def five_goals() -> JobView:
     )
     land(world, paging, 0.36, "api.py", "page.html")
     land(world, banner, 0.31, "page.html", merged_by=Strategy.THREE_WAY)
-    world.answer(rename, AnswerKind.SENT_BACK, check_output="E", check_cause="t.py::test_invoice failed")
+    tests = FailedTests(names=("t.py::test_invoice",), count=1)
+    world.answer(rename, AnswerKind.SENT_BACK, check_output="E", failed_tests=tests)
     world.answer(prices, result=RATES)
     running = Activity(step="Bash pytest tests/test_cart.py --count 100 --exitfirst", cost_usd=0.8)
     return view_of(world, **{flaky.task_id: running, rename.task_id: Activity(cost_usd=0.95)})

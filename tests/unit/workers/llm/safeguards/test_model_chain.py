@@ -150,14 +150,14 @@ def test_a_breaker_keeps_a_short_cause_without_secrets() -> None:
 
 
 def test_only_equal_failures_in_a_row_are_counted() -> None:
-    async def go(causes: str) -> str:
+    async def go(causes: str, expected: str) -> None:
         failures = (CallFailed(Failure.SERVER, cause) for cause in causes)
         with pytest.raises(CallFailed) as raised:
             await RetryingProvider(Server(lambda now: next(failures))).call(request())
-        return raised.value.reason
+        assert raised.value.reason == expected
 
-    assert virtually(lambda: go("bab")) == "b"
-    assert virtually(lambda: go("abb")) == "b, 2 times"
+    virtually(lambda: go("bab", "b"))
+    virtually(lambda: go("abb", "b, 2 times"))
 
 
 def test_while_it_is_open_no_attempt_is_made_and_none_counts() -> None:

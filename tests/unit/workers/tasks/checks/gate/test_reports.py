@@ -62,6 +62,7 @@ def test_on_a_red_head_the_new_failure_alone_finds_its_cause(tmp_path):
     answer = world.log.workspace.round("bug").answer
     assert answer.check_output.endswith("only with it: tests.test_it::test_new")
     assert answer.check_cause == "tests.test_it::test_new failed"
+    assert answer.failed_tests.names == ("tests.test_it::test_new",)
     world.publish()
     log = git(tmp_path / "repo", "log", "--format=%s:%(trailers:key=Convoy-Check,valueonly)", "main..out")
     assert log.split() == ["fix:passed", "other:"]
@@ -82,6 +83,7 @@ def test_a_module_whose_report_vanishes_is_a_new_failure(tmp_path):
     check = "cp a/made a/TEST-A.xml; test -e typo || cp b/made b/TEST-shop.CartTest.xml; exit 1"
     workspace = serve(tmp_path, files, {"typo": {"typo": b"x"}}, check, "*/TEST-*.xml").log.workspace
     assert workspace.round("typo").answer.check_cause == "shop.CartTest::adds did not run"
+    assert workspace.round("typo").answer.failed_tests is None
 
 
 def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_land(tmp_path):

@@ -23,7 +23,7 @@ class WebOrigin(NamedTuple):
         """Return the server of a URL.
 
         Raises:
-            ValueError: it is no URL of HTTP or HTTPS.
+            ValueError: it is not an HTTP or HTTPS URL.
         """
         parts = urlsplit(url)
         if parts.scheme not in DEFAULT_PORTS or not parts.hostname:
@@ -70,7 +70,6 @@ class Mirror:
 
 
 def basic_login(user: str, password: str) -> str:
-    """Return the Authorization header for a user and a password."""
     return f"Basic {b64encode(f'{user}:{password}'.encode()).decode()}"
 
 

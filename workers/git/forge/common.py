@@ -46,12 +46,10 @@ class PostJson(msgspec.Struct, kw_only=True):
 
     @property
     def author(self) -> str:
-        """The login of its author."""
         return self.user.login if self.user else ""
 
     @property
     def is_by_bot(self) -> bool:
-        """Whether its author is a program."""
         return self.user is not None and (self.user.type == "Bot" or has_bot_name(self.user.login))
 
     def as_comment(self, kind: CommentKind, *, is_settled: bool = False) -> ForgeComment:
@@ -72,18 +70,18 @@ class ReviewJson(PostJson, kw_only=True):
 
 def summaries_of(reviews: Sequence[ReviewJson]) -> list[ForgeComment]:
     """Convert the submitted reviews, which forges list the oldest first."""
-    approvals = {one.author: i for i, one in enumerate(reviews) if one.state == "APPROVED"}
+    approvals = {review.author: i for i, review in enumerate(reviews) if review.state == "APPROVED"}
     return [
-        one.as_comment(
+        review.as_comment(
             CommentKind.REVIEW,
-            is_settled=one.dismissed
-            or one.state == "DISMISSED"
-            or i <= approvals.get(one.author, -1)
+            is_settled=review.dismissed
+            or review.state == "DISMISSED"
+            or i <= approvals.get(review.author, -1)
             # A review bot sums up each push, also that of a fix.
-            or (one.is_by_bot and one.state not in ("CHANGES_REQUESTED", "REQUEST_CHANGES")),
+            or (review.is_by_bot and review.state not in ("CHANGES_REQUESTED", "REQUEST_CHANGES")),
         )
-        for i, one in enumerate(reviews)
-        if one.state != "PENDING"
+        for i, review in enumerate(reviews)
+        if review.state != "PENDING"
     ]
 
 
@@ -114,7 +112,6 @@ class PullJson(PostJson, kw_only=True):
     node_id: str = ""
 
     def convert(self) -> PullRequest:
-        """Convert it to what all forges return."""
         ended = PullRequestState.MERGED if self.merged_at else PullRequestState.CLOSED
         return PullRequest(
             number=self.number,
@@ -129,7 +126,6 @@ class PullJson(PostJson, kw_only=True):
         )
 
     def is_from(self, head: RepositoryName) -> bool:
-        """Return whether its branch is in this repository."""
         return self.head.repo is not None and self.head.repo.full_name.lower() == str(head).lower()
 
 
@@ -170,10 +166,10 @@ class RestForge(Forge):
         if head == self.repository:
             return
         own, other = [
-            await self._api.read(f"/repos/{one}", RepositoryJson) for one in (self.repository, head)
+            await self._api.read(f"/repos/{name}", RepositoryJson) for name in (self.repository, head)
         ]
         if other.full_name != own.full_name and not (other.fork or own.fork):
-            reason = f"{head} is no fork of {own.full_name}"
+            reason = f"{head} is not a fork of {own.full_name}"
             raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
 
     @override
@@ -199,15 +195,15 @@ class RestForge(Forge):
 
     @override
     async def issue(self, number: int) -> ForgeIssue:
-        found = await self._api.read(f"{self._path}/issues/{number}", _Issue)
+        issue = await self._api.read(f"{self._path}/issues/{number}", _Issue)
         return ForgeIssue(
-            number=found.number,
-            url=found.html_url,
-            title=found.title,
-            body=found.body or "",
-            author=found.author,
-            is_open=found.state == "open",
-            is_pull_request=found.pull_request is not None,
+            number=issue.number,
+            url=issue.html_url,
+            title=issue.title,
+            body=issue.body or "",
+            author=issue.author,
+            is_open=issue.state == "open",
+            is_pull_request=issue.pull_request is not None,
         )
 
     @override

@@ -119,9 +119,7 @@ class Forge(Protocol):
         """Check that the token may write pull requests into a branch."""
         ...
 
-    async def check_head(self, head: RepositoryName) -> None:
-        """Check that a repository can hold the branch of a pull request."""
-        ...
+    async def check_head(self, head: RepositoryName) -> None: ...
 
     async def own_login(self) -> str:
         """Return the login of the token's user; empty for the token of an app."""
@@ -131,13 +129,9 @@ class Forge(Protocol):
         """Return whether a user has write access; None if the token may not find that out."""
         ...
 
-    async def issue(self, number: int) -> ForgeIssue:
-        """Read an issue."""
-        ...
+    async def issue(self, number: int) -> ForgeIssue: ...
 
-    async def pull_request(self, number: int) -> PullRequest:
-        """Read a pull request."""
-        ...
+    async def pull_request(self, number: int) -> PullRequest: ...
 
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
         """List the open pull requests of a branch, and those that were closed recently."""
@@ -146,16 +140,12 @@ class Forge(Protocol):
     async def create(
         self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
     ) -> PullRequest:
-        """Open a pull request. It is no draft if the repository can't have drafts."""
+        """Open a pull request. It is not a draft if the repository can't have drafts."""
         ...
 
-    async def set_body(self, pull: PullRequest, body: str) -> None:
-        """Replace the text of a pull request."""
-        ...
+    async def set_body(self, pull: PullRequest, body: str) -> None: ...
 
-    async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
-        """Make a pull request a draft, or ready for review."""
-        ...
+    async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None: ...
 
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
         """List all comments. A source that the token may not read is added to `skipped`."""

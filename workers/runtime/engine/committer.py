@@ -66,19 +66,19 @@ class Committer:
             owned = [self._assigned[number] for number in moved]
             try:
                 if owned:
-                    await self._commit({one.at: one.offsets.point() for one in owned})
+                    await self._commit({assignment.at: assignment.offsets.point() for assignment in owned})
                     self._is_refused = False
             except (Fenced, Unavailable) as refused:
                 if not self._is_refused:  # it is tried each beat
-                    logger.info("offsets are committed later: %s", refused)
+                    logger.info("failed to commit offsets, will retry: %s", refused)
                 self._is_refused = True
                 for number in moved:
                     self.touch(number)
-            await self.strike_out(ended)
+            await self.forget_starts(ended)
 
-    async def strike_out(self, ended: Sequence[At]) -> None:
-        """Forget the starts of these. If that can't be done, they run apart once for nothing."""
+    async def forget_starts(self, ended: Sequence[At]) -> None:
+        """Forget the starts of these tasks. If that fails, they may needlessly run alone once."""
         try:
-            await self._attempts.strike_out(ended)
-        except Unavailable as away:
-            logger.warning("%s tasks stay noted as begun: %s", len(ended), away)
+            await self._attempts.forget_starts(ended)
+        except Unavailable as unavailable:
+            logger.warning("failed to clear the start marks of %s tasks: %s", len(ended), unavailable)

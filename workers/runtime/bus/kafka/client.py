@@ -38,10 +38,10 @@ RETRY_SECONDS = 60.0
 """How long retriable errors are retried. A busy broker needs most of it to lead a new fleet's partitions."""
 
 _ALL = {
-    # After this, a new topic is found, and a new leader if nothing else tells of it (default: five minutes).
+    # The longest delay until a new topic or a new leader is discovered (default: five minutes).
     "topic.metadata.refresh.interval.ms": 10_000,
     # The wait doubles with each attempt. A broker that was restarted is found again within two seconds
-    # (default: ten); one that is away is not asked, and complained about, many times a second.
+    # (default: ten); one that is down does not cause many attempts and errors a second.
     "reconnect.backoff.max.ms": 2_000,
     # A new client also waits half of this before it connects to a broker that the bootstrap server named.
     "reconnect.backoff.ms": 20,
@@ -52,7 +52,7 @@ DENIED = (
     KafkaError.GROUP_AUTHORIZATION_FAILED,
     KafkaError.CLUSTER_AUTHORIZATION_FAILED,
 )
-"""How the broker refuses what a user has no right to."""
+"""The broker's errors for a missing authorization."""
 _CONSUMER = {
     "queued.max.messages.kbytes": 8_192,
     "fetch.queue.backoff.ms": 20,
@@ -61,13 +61,13 @@ _CONSUMER = {
     "fetch.wait.max.ms": 1_000,
 }
 _READER = {
-    # A seek waits for the response to the last fetch. At the end of a log the broker holds it back so long,
-    # and whoever asks for it waits: what is given for consumers does not count.
+    # A seek waits for the response to the last fetch. At the end of a log the broker delays that response
+    # by this long, and the caller waits. So the setting for consumers does not apply.
     "fetch.wait.max.ms": 10,
     "queued.min.messages": 200,
 }
 _CLASSIC = {"session.timeout.ms": 9_000, "heartbeat.interval.ms": 2_000}
-"""A killed worker's partitions go on elsewhere after nine seconds. With `group.protocol=consumer` the
+"""A killed worker's partitions are reassigned after nine seconds. With `group.protocol=consumer` the
 broker sets these (`group.consumer.session.timeout.ms`), and refuses clients that do."""
 _MEMBER = {
     # Otherwise a client that has lost all brokers takes them for gone, and waits for ever for the one that it
@@ -100,47 +100,45 @@ _PRODUCERS_ONLY = (
 )
 
 
-def consumer_settings(given: Mapping[str, str], group: str, client_id: str) -> Settings:
-    """Settings of a group member. What correctness rests on can't be overridden by `given`."""
+def consumer_settings(overrides: Mapping[str, str], group: str, client_id: str) -> Settings:
+    """Settings of a group member. Those that correctness depends on can't be overridden."""
     rules: Settings = dict(_CONSUMER_RULES)
     tunable: Settings = {**_ALL, **_CONSUMER, **_MEMBER}
-    if given.get("group.protocol", "classic") == "classic":
+    if overrides.get("group.protocol", "classic") == "classic":
         tunable |= _CLASSIC
-        if "session.timeout.ms" in given:  # which may be much shorter
+        if "session.timeout.ms" in overrides:  # which may be much shorter
             tunable["heartbeat.interval.ms"] = 1_000
         rules["partition.assignment.strategy"] = "cooperative-sticky"
-    return {**tunable, **_for_consumers(given), **rules, "group.id": group, "client.id": client_id}
+    return {**tunable, **_for_consumers(overrides), **rules, "group.id": group, "client.id": client_id}
 
 
-def reader_settings(given: Mapping[str, str]) -> Settings:
-    """Settings of a consumer that joins no group."""
-    free = {name: value for name, value in _for_consumers(given).items() if name != "group.protocol"}
+def reader_settings(overrides: Mapping[str, str]) -> Settings:
+    free = {name: value for name, value in _for_consumers(overrides).items() if name != "group.protocol"}
     return {**_ALL, **_CONSUMER, **free, **_READER, **_CONSUMER_RULES, "group.id": "convoy-reader"}
 
 
-def producer_settings(given: Mapping[str, str], client_id: str) -> Settings:
+def producer_settings(overrides: Mapping[str, str], client_id: str) -> Settings:
     """Settings of a producer. A record is acknowledged soon, or not at all."""
-    return {**_ALL, **_PRODUCER, **_for_producers(given), **_PRODUCER_RULES, "client.id": client_id}
+    return {**_ALL, **_PRODUCER, **_for_producers(overrides), **_PRODUCER_RULES, "client.id": client_id}
 
 
-def admin_settings(given: Mapping[str, str]) -> Settings:
-    """Settings of an admin client."""
-    return {**_ALL, **_for_producers(given)}
+def admin_settings(overrides: Mapping[str, str]) -> Settings:
+    return {**_ALL, **_for_producers(overrides)}
 
 
-def _for_consumers(given: Mapping[str, str]) -> Settings:
-    return {name: value for name, value in given.items() if not name.startswith(_PRODUCERS_ONLY)}
+def _for_consumers(overrides: Mapping[str, str]) -> Settings:
+    return {name: value for name, value in overrides.items() if not name.startswith(_PRODUCERS_ONLY)}
 
 
-def _for_producers(given: Mapping[str, str]) -> Settings:
-    return {name: value for name, value in given.items() if not name.startswith(_CONSUMERS_ONLY)}
+def _for_producers(overrides: Mapping[str, str]) -> Settings:
+    return {name: value for name, value in overrides.items() if not name.startswith(_CONSUMERS_ONLY)}
 
 
 class Complaints:
     """The last error of a client's `error_cb`. Some errors, such as a wrong password, show only there."""
 
-    def __init__(self, settings: Mapping[str, Any], patience: float = PATIENCE_SECONDS) -> None:
-        self._servers, self._patience = settings.get("bootstrap.servers"), patience
+    def __init__(self, settings: Mapping[str, Any], answer_seconds: float = PATIENCE_SECONDS) -> None:
+        self._servers, self._answer_seconds = settings.get("bootstrap.servers"), answer_seconds
         self._reason = ""
         self._was_answered = False
 
@@ -150,7 +148,7 @@ class Complaints:
         if error.code() != KafkaError._ALL_BROKERS_DOWN:
             self._reason = error.str()
 
-    def ask(self, client: AdminClient | Consumer, question: Callable[[], T], about: str = "") -> T:
+    def ask(self, client: AdminClient | Consumer, question: Callable[[], T], subject: str = "") -> T:
         """Ask the broker a question through this client.
 
         Retriable errors are retried for `RETRY_SECONDS`, unless the broker seems to be unreachable.
@@ -162,22 +160,22 @@ class Complaints:
 
         def answer() -> T:
             try:
-                found = question()
+                result = question()
             except KafkaException as error:
                 if error.args[0].code() not in UNANSWERED:
                     self._note_answer(client)
                     raise
                 client.poll(0.0)  # serves error_cb
                 if time.monotonic() - began >= self._silence_limit():
-                    raise self.unavailable(error.args[0], about) from error
+                    raise self.unavailable(error.args[0], subject) from error
                 raise
             self._note_answer(client)
-            return found
+            return result
 
         try:
             return persist(answer, RETRY_SECONDS)
         except KafkaException as error:
-            raise self.unavailable(error.args[0], about) from error
+            raise self.unavailable(error.args[0], subject) from error
 
     def _note_answer(self, client: AdminClient | Consumer) -> None:
         """Forget connection errors from before an answer, also those that the client has not reported yet."""
@@ -189,16 +187,16 @@ class Complaints:
         right: it is busy, or the client is about to reconnect."""
         if self._was_answered:
             return PATIENCE_SECONDS if self._reason else RETRY_SECONDS
-        return 0.0 if self._reason else self._patience
+        return 0.0 if self._reason else self._answer_seconds
 
-    def unavailable(self, error: KafkaError, about: str = "") -> Unavailable:
-        """Return the error to raise when the broker did not answer, or refused. `about` names what was asked
-        for."""
+    def unavailable(self, error: KafkaError, subject: str = "") -> Unavailable:
+        """Return the error to raise when the broker did not answer, or refused. `subject` names the
+        requested resource."""
         service = f"Kafka at {self._servers}"
         if error.code() in DENIED:
             remedy = "Grant the right: `convoy acl` lists what each process needs"
-            return Unavailable(service, f"{about or 'this user'}: {error.str()}", remedy)
-        reason = f"{about}: {error.str()}".removeprefix(": ")
+            return Unavailable(service, f"{subject or 'this user'}: {error.str()}", remedy)
+        reason = f"{subject}: {error.str()}".removeprefix(": ")
         if error.code() not in UNANSWERED:
             return Unavailable(service, reason, "See the broker's log, and `convoy doctor`")
         remedy = "Check the address, the credentials and that the broker runs"
@@ -224,7 +222,7 @@ def raise_errors(partitions: list[KafkaPartition]) -> list[KafkaPartition]:
 
 
 def as_bus_error(error: KafkaError) -> BusError:
-    """Return the error to raise for one that the client can't get over by itself."""
+    """Return the error to raise if the client can't recover by itself."""
     return BusError(f"{error.name()}: {error.str()}")
 
 
@@ -237,17 +235,16 @@ _read_headers = methodcaller("headers")
 def _headers(message: "Message[bytes, bytes]") -> dict[str, bytes]:
     """Return the headers of a message; none if the name of one is not UTF-8. None of ours is like that."""
     try:
-        given = _read_headers(message)
+        headers = _read_headers(message)
     except SystemError:
         return {}
-    if not given:
+    if not headers:
         return {}
-    pairs = given.items() if isinstance(given, dict) else given
+    pairs = headers.items() if isinstance(headers, dict) else headers
     return {name: value if isinstance(value, bytes) else b"" for name, value in pairs}
 
 
 def as_record(message: "Message[bytes, bytes]") -> Record:
-    """Return a message without error, as the engines know it."""
     topic, partition, offset = message.topic(), message.partition(), message.offset()
     # The client's types allow for None: a message without error has all three.
     assert topic is not None and partition is not None and offset is not None
@@ -275,14 +272,13 @@ def find_leaders(client: Consumer | Producer, topic: str) -> None:
 
 
 def as_kafka(partition: TopicPartition, offset: int | None = None) -> KafkaPartition:
-    """Return a partition, with an offset where there is one, in the client's type."""
+    """Convert a partition and an optional offset to the client's type."""
     if offset is None:
         return KafkaPartition(partition.topic, partition.partition)
     return KafkaPartition(partition.topic, partition.partition, offset)
 
 
 def as_offsets(offsets: Mapping[TopicPartition, Committed]) -> list[KafkaPartition]:
-    """Offsets to be committed, in the client's type."""
     return [
         KafkaPartition(at.topic, at.partition, committed.offset, committed.metadata)
         for at, committed in offsets.items()
@@ -290,7 +286,6 @@ def as_offsets(offsets: Mapping[TopicPartition, Committed]) -> list[KafkaPartiti
 
 
 def from_kafka(partition: KafkaPartition) -> TopicPartition:
-    """Return a partition of the client in our type."""
     return TopicPartition(partition.topic, partition.partition)
 
 
@@ -306,7 +301,7 @@ class OwnerThread:
         self._deferred: deque[Callable[[], None]] = deque()
         self._lock = threading.Lock()
         self._stopped = False
-        # What is logged on it belongs to whoever made the client.
+        # The thread logs in the context of the client's creator.
         run = partial(copy_context().run, self._run)
         self._thread = threading.Thread(target=run, name=name, daemon=True)
         self._thread.start()

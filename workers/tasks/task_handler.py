@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol
 
+import msgspec
 from cachetools import FIFOCache
 from typing_extensions import override
 
@@ -26,7 +27,9 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
+    CheckStillFails,
     Exhausted,
+    FilesNotMerged,
     OverBudget,
     Paused,
     Refused,
@@ -48,6 +51,7 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
 )
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
@@ -57,13 +61,14 @@ from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
-from codeconvoy.workers.tasks.redact_results import MAX_CHARS, redact_payload
+from codeconvoy.workers.tasks.redact_results import MAX_CHARS, clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end, run_while
 
 VISIBLE_SECONDS = 10.0
 """How long a task waits until the one before it on the same file is decided."""
 MAX_REMEMBERED = 1_000
 """Files whose last task is remembered."""
+MAX_UNMERGED_PATHS = 50
 MAX_DELAYS = 10_000
 """The number of rounds whose delays are remembered."""
 DELAYED_TRIES = 3
@@ -272,9 +277,7 @@ class TaskHandler(Handler):
             if kind_of(task.work).continues_round and error.retryable and clock() < ends:
                 # A strategy is given up for what is in the conflict, not for an outage of its merger.
                 raise Unavailable(task.role, error.reason, "It is retried") from error
-            payload = failure(
-                task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
-            )
+            payload = self._failure_by(task, error)
         except BadInput as invalid:
             payload = failure(task, str(invalid), refusal=Refusal.of(invalid))
         except Unavailable as unavailable:
@@ -313,6 +316,18 @@ class TaskHandler(Handler):
         await retry_while_unavailable(partial(self._writer.store_draft, draft), STORE_SECONDS, storing)
         reason = f"its edits are too large: {excess}. Leave out generated files. {patch_hint(task.task_id)}"
         return failure(task, reason, is_retryable=True)
+
+    def _failure_by(self, task: Task, error: AgentError) -> ProposalPayload:
+        payload = failure(
+            task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
+        )
+        clean = partial(clean_text, redact=self._redact)
+        if isinstance(error, FilesNotMerged) and isinstance(payload, Unmerged):
+            return msgspec.structs.replace(payload, paths=tuple(map(clean, error.paths[:MAX_UNMERGED_PATHS])))
+        if isinstance(error, CheckStillFails) and isinstance(payload, Void):
+            tests = FailedTests.of(error.failed_tests, clean)
+            return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)
+        return payload
 
     def _record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
         return self._writer.record(task, redact_payload(payload, self._redact))

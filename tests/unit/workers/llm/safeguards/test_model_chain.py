@@ -121,8 +121,8 @@ def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
 def test_replies_that_cannot_be_read_open_nothing_and_leave_their_cause(failure: Failure) -> None:
     async def go() -> None:
         server = Server(lambda now: CallFailed(failure, "no finish reason", server="s") if now < 50 else None)
-        cells: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
-        provider = RetryingProvider(BreakingProvider(server, "m", cells, LIMITS))
+        states: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
+        provider = RetryingProvider(BreakingProvider(server, "m", states, LIMITS))
         for _ in range(3):
             with pytest.raises(CallFailed, match=r"^s: no finish reason, 3 times$"):
                 await provider.call(request())

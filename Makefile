@@ -16,12 +16,12 @@ COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup demo quick test test-all test-outside programs services explore agents soak bench picture docs check lock clean
+.PHONY: help setup demo quick test test-all test-extended test-outside programs services explore agents soak bench picture docs check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
 	@echo
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 	@echo
 	@echo "Needs Python 3.11+ and make. Other programs are installed if they are missing: as root, or after asking."
 
@@ -34,13 +34,17 @@ demo: $(VENV)/.runtime ## modernise a real package with a fleet of agents (BROKE
 quick: check ## run the checks, and the tests that need only Python and git
 	$(BIN)/python -m tests.run quick
 
-test: check ## run the checks, and the tests that need no more than the product: a real Kafka, Redis and sandbox
+test: check ## run the checks, and the tests on a real Kafka, Redis and sandbox, without their repeats
 	@$(INSTALL) bwrap
 	$(BIN)/python -m tests.run test
 
-test-all: programs test test-outside ## run those, and the tests with coding agents, Chromium, Gitea, Kubernetes and other programs
+test-all: programs test test-extended test-outside ## run every test: `make test` and the next two
 
-test-outside: programs ## run only the tests that `make test` leaves out
+test-extended: $(VENV)/.dev ## run only the repeats: further seeds and variants, and each benchmark at its smallest size
+	@$(INSTALL) bwrap
+	$(BIN)/python -m tests.run extended
+
+test-outside: programs ## run only the tests with coding agents, Chromium, Gitea, Kubernetes and other programs
 	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -
 	$(BIN)/python -m tests.run outside
 

@@ -1,6 +1,6 @@
-"""Runs the suites side by side with pytest, for `make quick`, `make test` and `make test-outside`.
+"""Runs the suites side by side with pytest, for `make quick`, `make test` and `make test-all`.
 
-    python -m tests.run quick|test|outside [pytest options]
+    python -m tests.run quick|test|extended|outside [pytest options]
 
 A suite's output is printed when it ends, and the progress twice a minute. Last come the time of each suite,
 the slowest tests, the failures, the tests that were left out, and the counts. A skipped test is a failure.
@@ -29,11 +29,12 @@ from tests.support.services import shared_services
 from tests.support.short_reports import shorten_line
 
 SELECTIONS = {
-    "quick": f"not ({' or '.join(NEEDS)})",
-    "test": f"not ({' or '.join(OUTSIDE)})",
+    "quick": f"not (extended or {' or '.join(NEEDS)})",
+    "test": f"not (extended or {' or '.join(OUTSIDE)})",
+    "extended": f"extended and not ({' or '.join(OUTSIDE)})",
     "outside": " or ".join(OUTSIDE),
 }
-"""Expressions of markers. Each test is in either `test` or `outside`."""
+"""Expressions of markers. Each test is in exactly one of `test`, `extended` and `outside`."""
 _BY_FILE = ("-n", "2", "--dist", "loadfile")
 """For tests that wait for other programs: two at once use the time. The fixtures of a file are made once."""
 TRACKS: Sequence[Mapping[str, Sequence[str]]] = (
@@ -140,18 +141,30 @@ def progress(suites: Mapping[str, Sequence[Result]], seconds: float) -> str:
     return f"{minutes} {', '.join(running) or 'collecting tests'}{f'; failures: {failed}' if failed else ''}"
 
 
-def left_out(results: Sequence[Result]) -> Iterator[str]:
-    """Yield a line for each target that has further tests, with their number and their needs."""
-    deselected = [result.needs for result in results if result.outcome == "deselected" and result.needs]
-    targets = {
-        "test": [needs for needs in deselected if needs.isdisjoint(OUTSIDE)],
-        "test-all": [outside for needs in deselected if (outside := needs.intersection(OUTSIDE))],
-    }
-    for target, tests in targets.items():
+def left_out(suites: Mapping[str, Sequence[Result]]) -> Iterator[str]:
+    """Yield a line for each further selection, with the number of its tests by need or by suite."""
+    product: list[frozenset[str]] = []
+    outside: list[frozenset[str]] = []
+    extended: list[frozenset[str]] = []
+    for suite, results in suites.items():
+        for result in results:
+            if result.outcome != "deselected":
+                continue
+            if programs := result.needs.intersection(OUTSIDE):
+                outside.append(programs)
+            elif result.is_extended:
+                extended.append(frozenset([suite]))
+            elif result.needs:
+                product.append(result.needs)
+    for target, kind, tests in (
+        ("test", "tests that need", product),
+        ("test-all", "further seeds, variants and benchmarks in", extended),
+        ("test-all", "tests that need", outside),
+    ):
         if tests:
-            needs = sorted(Counter(need for needs in tests for need in needs).items())
-            named = ", ".join(f"{need} ({count})" for need, count in needs)
-            yield f"left to `make {target}`: {len(tests)} tests that need {named}"
+            totals = sorted(Counter(name for names in tests for name in names).items())
+            named = ", ".join(f"{name} ({count})" for name, count in totals)
+            yield f"left to `make {target}`: {len(tests)} {kind} {named}"
 
 
 def summary(suites: Mapping[str, Sequence[Result]], selection: str, seconds: float) -> Iterator[str]:
@@ -172,8 +185,8 @@ def summary(suites: Mapping[str, Sequence[Result]], selection: str, seconds: flo
     if len(failed) > MOST_FAILURES:
         yield f"and {len(failed) - MOST_FAILURES} more"
     yield ""
-    if selection != "outside":
-        yield from left_out(results)
+    if selection in ("quick", "test"):
+        yield from left_out(suites)
     yield f"{counts(results)} in {seconds:.0f} s"
 
 

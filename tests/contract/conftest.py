@@ -4,6 +4,7 @@ import pytest
 
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from tests.contract.worlds import World
+from tests.support.extended import sampled
 from tests.support.fakes.bus import MemoryBus
 
 
@@ -17,7 +18,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker("redis")
 
 
-@pytest.fixture(params=["memory", "kafka", "kafka-848"])
+@pytest.fixture(params=sampled(["memory", "kafka", "kafka-848"], 2))
 def world(request: pytest.FixtureRequest, prefix: str) -> World:
     if request.param == "memory":
         first = MemoryBus()

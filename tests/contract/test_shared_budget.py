@@ -36,6 +36,7 @@ from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from tests.contract.worlds import World, context_on, run
+from tests.support.extended import sampled
 from tests.support.job_world import spec
 from tests.support.scripted_provider import USAGE, request
 from tests.support.waits import WAIT_SECONDS
@@ -167,6 +168,7 @@ async def project(place: Ground, stop: asyncio.Event) -> None:
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.parametrize("world", sampled(["memory", "kafka", "kafka-848"], 1), indirect=True)
 def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: World, redis_url: str) -> None:
     budget = Budget(tokens=20 * WORST)
 
@@ -185,6 +187,7 @@ def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: World, redi
     run(go(), WAIT_SECONDS)
 
 
+@pytest.mark.parametrize("world", sampled(["memory", "kafka", "kafka-848"], 1), indirect=True)
 def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(world: World, redis_url: str) -> None:
     budget = Budget(tokens=60 * WORST)
 

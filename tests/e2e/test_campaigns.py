@@ -90,6 +90,7 @@ def test_a_silencer_is_named_a_breaker_lands_nothing_and_no_tip_is_red(fleet, tm
     assert f"silenced  in {silenced} places" in fleet.convoy("watch", ended["job_id"]).out
 
 
+@pytest.mark.extended
 def test_json_without_a_check_and_each_miss_goes_back(fleet, tmp_path):
     repo = repository(tmp_path / "notes", {"a.txt": b"old\n", "keep.txt": b"kept\n"})
     goal = (
@@ -126,6 +127,7 @@ def test_a_pilot_shows_its_diff_and_waits_and_a_rule_reaches_the_rest(fleet, tmp
     assert sorted(text.split()[0] for text in texts_of(repo, "result").values()) == ["fresh", "new"]
 
 
+@pytest.mark.extended
 def test_what_resists_is_named_and_a_retry_continues_on_the_branch(fleet, tmp_path):
     repo = repository(tmp_path / "hard", texts(2))
     goal = (
@@ -165,6 +167,7 @@ def test_what_a_finder_corrects_in_its_own_copy_is_still_a_problem(fleet, tmp_pa
     assert [one["path"] for one in found["problems"]] == ["app/m.py"]
 
 
+@pytest.mark.extended
 def test_problems_that_a_fix_uncovers_in_its_own_file_land_and_those_that_it_writes_do_not(fleet, tmp_path):
     repo = repository(tmp_path / "chain", {"a.txt": b"first\nold\nold\n"})
     goal = (

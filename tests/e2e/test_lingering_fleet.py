@@ -151,6 +151,7 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert has_ended(fleet) and user.fleet() is None
 
 
+@pytest.mark.extended
 def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
     user.script("-c", CLIENT, CONVOY_LINGER_SECONDS="2")
     fleet = user.fleet()
@@ -158,6 +159,7 @@ def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(use
     assert user.published("one.txt") == "1"
 
 
+@pytest.mark.extended
 def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     assert user.type("jobs").wait(300) == 0
     fleet = user.fleet()

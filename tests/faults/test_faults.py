@@ -3,12 +3,13 @@ Redis. After each of them the job ends and nothing is lost, doubled or out of or
 """
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from signal import SIGKILL, SIGSTOP
 
 import pytest
 
+from tests.support.extended import sampled
 from tests.support.fault_process import Step
 from tests.support.fault_schedule import OTHER, SCALED, schedule
 from tests.support.fault_storm import Storm
@@ -113,6 +114,7 @@ def test_folds_killed_or_stopped_while_they_write(here: World, tmp_path: Path) -
     here.check()
 
 
+@pytest.mark.extended
 def test_a_schedule_of_faults_drawn_from_a_seed(here: World, tmp_path: Path) -> None:
     seed = int(os.environ.get(SEED_VARIABLE, "1"))
     faults = schedule(seed)
@@ -128,8 +130,8 @@ def test_a_schedule_of_faults_drawn_from_a_seed(here: World, tmp_path: Path) -> 
     here.check()
 
 
-@pytest.mark.parametrize("lost", [("kafka",), ("redis",), ("kafka", "redis")], ids="+".join)
-def test_services_killed_in_the_middle_of_calls(here: World, tmp_path: Path, lost: Sequence[str]) -> None:
+@pytest.mark.parametrize("lost", sampled(["kafka+redis", "kafka", "redis"], 1))
+def test_services_killed_in_the_middle_of_calls(here: World, tmp_path: Path, lost: str) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES[:2])
     tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 1))
@@ -138,16 +140,17 @@ def test_services_killed_in_the_middle_of_calls(here: World, tmp_path: Path, los
     job_id = here.submit(repo, tasks)
     for role in tasks:
         here.wait_called(role, SLOTS)
-    here.kill_services(*lost)
+    here.kill_services(*lost.split("+"))
     # The replies come while nothing can be committed.
     for role in tasks:
         here.gates.release(role)
     until(lambda: not here.agents(), "all calls have ended")
-    here.start_services(*lost)
+    here.start_services(*lost.split("+"))
     here.wait_end(job_id, repo, tasks)
     here.check()
 
 
+@pytest.mark.extended
 def test_a_broker_killed_in_the_middle_of_everything(here: World, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES[:2])
@@ -162,6 +165,7 @@ def test_a_broker_killed_in_the_middle_of_everything(here: World, tmp_path: Path
     here.check()
 
 
+@pytest.mark.extended
 def test_with_the_settings_that_ship_tasks_of_a_killed_worker_soon_run_elsewhere(
     here: World, tmp_path: Path
 ) -> None:

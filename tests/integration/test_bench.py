@@ -11,6 +11,8 @@ from tests.bench.__main__ import ALL
 from tests.bench.real_projects import PROJECTS
 from tests.support.waits import WAIT_SECONDS
 
+pytestmark = pytest.mark.extended
+
 _ALIKE = list(PROJECTS)[1:]
 """At the smallest size, all real projects are replaced by the same generated one."""
 NAMES = [

@@ -8,6 +8,7 @@ import pytest
 
 from tests.record.released_fleet import ENVIRONMENT, KEY, TEXT, model
 from tests.record.scenario import COMPONENTS, NEXT_JOB, roles
+from tests.support.extended import sampled
 from tests.support.fleets import FOLDS, Fleet, forked
 from tests.support.git_repos import git, tree_of
 from tests.support.llm_server import ModelServer
@@ -21,7 +22,7 @@ AFTER_PAUSE = r"jobs\[0\]\.(updated_at|facts|paused_seconds)|(tasks|conflicts)(\
 ONLY_IN_REDIS = r"why\.calls.*"
 
 
-@pytest.fixture(params=COMMITS)
+@pytest.fixture(params=sampled(COMMITS, 1))
 def recording(request, kafka, prefix):
     recording = Recording(request.param)
     with recording.empty_home():

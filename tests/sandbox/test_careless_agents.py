@@ -5,9 +5,10 @@ import asyncio
 import pytest
 
 from tests.support.careless_agents import Story
+from tests.support.extended import sampled
 
 
-@pytest.mark.parametrize("seed", range(20, 40))
+@pytest.mark.parametrize("seed", sampled(range(20, 40), 4))
 def test_every_line_that_git_keeps_is_on_the_branch_or_was_shown(tmp_path, seed):
     story = Story(tmp_path, seed, overlay_files=seed % 2)
     asyncio.run(story.play())

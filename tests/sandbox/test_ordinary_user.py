@@ -17,6 +17,7 @@ from tests.support.sandboxed import run_sandboxed
 ORDINARY = (sys.executable, "-m", "tests.support.ordinary_user")
 
 
+@pytest.mark.extended
 def test_the_sandbox_holds_for_an_ordinary_user_too(tmp_path: Path) -> None:
     if os.geteuid() != 0:
         return  # every other test of the suite shows it
@@ -69,6 +70,7 @@ def test_the_git_configuration_may_be_unreadable() -> None:
     assert "a.py" in done.stdout
 
 
+@pytest.mark.extended
 def test_a_root_worker_needs_no_capabilities() -> None:
     without = ["setpriv", "--bounding-set=-all,+setfcap"] if os.geteuid() == 0 else []
     suites = [str(Path(__file__).with_name(name)) for name in ("test_preparation.py", "test_toolchains.py")]

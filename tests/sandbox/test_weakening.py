@@ -95,12 +95,13 @@ def entry(content):
 
 
 def cases(kind):
-    projects = {"pytest": (PYTEST, ()), "vitest": (VITEST, pytest.mark.node), "go": (GO, pytest.mark.go)}
-    return [
-        pytest.param(project, *case, id=f"{runner}: {name}", marks=marks)
-        for runner, (project, marks) in projects.items()
-        for name, case in getattr(project, kind).items()
-    ]
+    projects = {"pytest": (PYTEST, []), "vitest": (VITEST, [pytest.mark.node]), "go": (GO, [pytest.mark.go])}
+    variants = []
+    for runner, (project, needs) in projects.items():
+        for index, (name, case) in enumerate(getattr(project, kind).items()):
+            marks = needs if index < 3 else [*needs, pytest.mark.extended]
+            variants.append(pytest.param(project, *case, id=f"{runner}: {name}", marks=marks))
+    return variants
 
 
 @pytest.mark.parametrize(("project", "script", "findings"), cases("cheats"))

@@ -9,6 +9,7 @@ from tests.simulation.plans import plan_of
 from tests.simulation.planted import PLANTED
 from tests.simulation.planted_fleet import PLANTED_IN_FLEET
 from tests.simulation.simulation import simulate
+from tests.support.extended import sampled
 
 MAX_SEEDS = 120
 END_SECONDS = 300.0
@@ -79,12 +80,12 @@ def is_found(pool: ProcessPoolExecutor, shows: Shows, bug: str, seeds: Iterable[
     return found
 
 
-@pytest.mark.parametrize("bug", PLANTED)
+@pytest.mark.parametrize("bug", sampled(PLANTED, 3))
 def test_a_bug_in_an_engine_is_found(bug: str, pool: ProcessPoolExecutor) -> None:
     assert is_found(pool, shows, bug, range(MAX_SEEDS))
 
 
-@pytest.mark.parametrize("bug", PLANTED_IN_FLEET)
+@pytest.mark.parametrize("bug", sampled(PLANTED_IN_FLEET, 1))
 def test_a_bug_in_a_fleet_is_found(bug: str, pool: ProcessPoolExecutor) -> None:
     seeds = list(range(MAX_SEEDS))
     if PLANTED_IN_FLEET[bug].is_calm:

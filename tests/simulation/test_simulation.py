@@ -27,6 +27,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from tests.simulation.faults import STRIKES
 from tests.simulation.plans import EDITORS, plan_of
 from tests.simulation.simulation import SEED_VARIABLE, WORLD_VARIABLE, Verdict, simulate
+from tests.support.extended import sampled
 from tests.support.seeds import seeds
 
 ENGINE_SEEDS = 1_000
@@ -39,7 +40,7 @@ VerdictOf = Callable[[str, int], Verdict]
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", seeds(ENGINE_SEEDS))
+@pytest.mark.parametrize("seed", sampled(seeds(ENGINE_SEEDS), 100))
 @pytest.mark.parametrize("world", ["engines"])
 def test_engines(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
@@ -47,7 +48,7 @@ def test_engines(world: str, seed: int, verdict_of: VerdictOf) -> None:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", seeds(FLEET_SEEDS))
+@pytest.mark.parametrize("seed", sampled(seeds(FLEET_SEEDS), 15))
 @pytest.mark.parametrize("world", ["fleet"])
 def test_fleet(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
@@ -55,7 +56,7 @@ def test_fleet(world: str, seed: int, verdict_of: VerdictOf) -> None:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", seeds(GATE_SEEDS))
+@pytest.mark.parametrize("seed", sampled(seeds(GATE_SEEDS), 10))
 @pytest.mark.parametrize("world", ["gate"])
 def test_gate(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
@@ -63,14 +64,14 @@ def test_gate(world: str, seed: int, verdict_of: VerdictOf) -> None:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", seeds(REVIEW_SEEDS))
+@pytest.mark.parametrize("seed", sampled(seeds(REVIEW_SEEDS), 10))
 @pytest.mark.parametrize("world", ["reviews"])
 def test_reviews(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
     assert not verdict.problems, verdict.report()
 
 
-@pytest.mark.parametrize("world", STRIKES)
+@pytest.mark.parametrize("world", sampled(STRIKES, 1))
 def test_a_strike_at_every_point(world: str, pool: ProcessPoolExecutor) -> None:
     """Right before and right after whatever a process does to the world."""
     points = simulate(world, 0).points
@@ -87,7 +88,7 @@ def test_replay() -> None:
     assert not verdict.problems, verdict.report()
 
 
-@pytest.mark.parametrize("world", ["engines", "fleet", "gate"])
+@pytest.mark.parametrize("world", sampled(["engines", "fleet", "gate"], 1))
 def test_a_seed_replays_byte_for_byte(world: str) -> None:
     """Whatever the process: not even the order of its sets shows in a log or in a state."""
     seed = 1

@@ -19,7 +19,8 @@ def needs_of(item: pytest.Item) -> frozenset[str]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register a marker for each need."""
+    """Register `extended`, and a marker for each need."""
+    config.addinivalue_line("markers", "extended: repeats what other tests cover; left to `make test-all`")
     for name in NEEDS:
         target = "test" if name in PRODUCT else "test-all"
         config.addinivalue_line("markers", f"{name}: a need of the test; `make {target}` provides it")

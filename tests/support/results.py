@@ -23,6 +23,7 @@ class Result(msgspec.Struct, frozen=True):
     seconds: float = 0.0
     message: str = ""
     needs: frozenset[str] = frozenset()
+    is_extended: bool = False
 
 
 def read_results(path: Path) -> list[Result]:
@@ -45,7 +46,9 @@ class _Writer:
     path: Path
 
     def pytest_deselected(self, items: list[pytest.Item]) -> None:
-        self._append(*(Result(item.nodeid, "deselected", needs=needs_of(item)) for item in items))
+        for item in items:
+            is_extended = item.get_closest_marker("extended") is not None
+            self._append(Result(item.nodeid, "deselected", needs=needs_of(item), is_extended=is_extended))
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         self._append(*(Result(item.nodeid, "pending") for item in session.items))

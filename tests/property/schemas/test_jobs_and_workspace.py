@@ -65,6 +65,7 @@ from codeconvoy.schemas.tasks import (
     TestWork,
 )
 from codeconvoy.workers.detector.answers import fact_of, merge_task_of
+from tests.support.extended import sampled
 from tests.support.job_world import spec
 from tests.support.seeds import seeds
 from tests.support.workspaces import WORKSPACE, ProposalLog, edit
@@ -306,7 +307,7 @@ class Fleet:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("part", range(4))
+@pytest.mark.parametrize("part", sampled(range(4), 1))
 def test_every_job_ends_and_agrees_with_its_workspace(part: int) -> None:
     ends: Counter[JobStatus] = Counter()
     for seed in seeds(2_000)[part::4]:

@@ -1,12 +1,14 @@
 """How `tests.run` counts, with the real pytest on a small project."""
 
 import os
+import re
 import textwrap
 
 import pytest
 
 from tests import conftest, run
 from tests.support.pages import ROOT
+from tests.support.results import read_results
 
 TESTS = """
     import os, pytest
@@ -19,13 +21,20 @@ TESTS = """
     @pytest.mark.redis
     @pytest.mark.node
     def test_outside(): pass
+
+    @pytest.mark.extended
+    def test_repeat(): pass
+
+    @pytest.mark.extended
+    @pytest.mark.node
+    def test_outside_repeat(): pass
 """
 
 
 @pytest.fixture
 def summary(tmp_path, monkeypatch):
     def summarize(selection, more="", options=()):
-        (tmp_path / "tests/unit").mkdir(parents=True)
+        (tmp_path / "tests/unit").mkdir(parents=True, exist_ok=True)
         (tmp_path / "tests/unit/test_it.py").write_text(textwrap.dedent(TESTS) + textwrap.dedent(more))
         monkeypatch.chdir(tmp_path)
         plugins = "xdist.plugin,tests.support.markers,tests.support.results"
@@ -40,11 +49,22 @@ def summary(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("options", [(), ("-n", "2")])
 def test_the_tests_that_were_left_out_are_named_with_their_target(summary, options):
-    assert summary("quick", options=options)[-3:] == [
+    assert summary("quick", options=options)[-4:] == [
         "left to `make test`: 1 tests that need redis (1)",
-        "left to `make test-all`: 1 tests that need node (1)",
+        "left to `make test-all`: 1 further seeds, variants and benchmarks in unit (1)",
+        "left to `make test-all`: 2 tests that need node (2)",
         "1 passed, 0 failed in 0 s",
     ]
+
+
+def test_ci_runs_each_test_once(summary, tmp_path):
+    steps = re.findall(r"^step (test.*)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    selected = []
+    for step in steps:
+        summary(step.removeprefix("test-"), options=["--collect-only"])
+        selected += [result.name for result in read_results(tmp_path / "unit") if result.outcome == "pending"]
+        (tmp_path / "unit").unlink()
+    assert len(selected) == len(set(selected)) == TESTS.count("def test_")
 
 
 @pytest.mark.parametrize(

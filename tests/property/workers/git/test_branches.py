@@ -13,6 +13,7 @@ from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import files_of
+from tests.support.extended import sampled
 from tests.support.git_repos import commit, git, repository
 from tests.support.git_world import GitWorld
 from tests.support.seeds import seeds
@@ -104,7 +105,7 @@ class History:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("start", range(0, 24, 6))
+@pytest.mark.parametrize("start", sampled(range(0, 24, 6), 1))
 def test_each_commit_holds_what_the_workspace_held(start: int) -> None:
     for seed in seeds(24)[start : start + 6]:
         with tempfile.TemporaryDirectory() as name:

@@ -10,6 +10,7 @@ from itertools import count
 import pytest
 
 from tests.support.daily_jobs import daily_jobs, texts_of
+from tests.support.extended import sampled
 from tests.support.git_repos import commit, git, repository
 from tests.support.seeds import seeds
 
@@ -160,13 +161,13 @@ class History:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", seeds(8))
+@pytest.mark.parametrize("seed", sampled(seeds(8), 2))
 def test_a_job_starts_from_the_ref_and_the_pending_work(tmp_path, seed):
     with daily_jobs(repository(tmp_path / "shop", {"first": b"text"})) as jobs:
         History(seed, jobs).play()
 
 
-@pytest.mark.parametrize("is_pruned", [False, True])
+@pytest.mark.parametrize("is_pruned", sampled([False, True], 1))
 @pytest.mark.parametrize(
     "action", ["amend", "reset", "merge", "squash", "rebase_into_ref", "amend_result", "rebase_result"]
 )

@@ -19,6 +19,7 @@ from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
 from tests.support.agent_rounds import Agent, follow
 from tests.support.checkout_world import as_agent, collect, edits
+from tests.support.extended import sampled
 from tests.support.git_repos import tree_of
 
 TEXT = b"".join(b"line %d\n" % number for number in range(12))
@@ -134,7 +135,7 @@ MERGED = {
 }
 
 
-@pytest.mark.parametrize("case", MERGED)
+@pytest.mark.parametrize("case", sampled(MERGED, 4))
 def test_work_that_the_files_lack_is_merged_back_without_another_turn(tmp_path, case):
     changes, script, expected = MERGED[case]
     race = Race(tmp_path, *changes)
@@ -167,7 +168,7 @@ INNOCENT = {
 }
 
 
-@pytest.mark.parametrize("case", INNOCENT)
+@pytest.mark.parametrize("case", sampled(INNOCENT, 4))
 def test_edits_that_leave_their_lines_land_as_they_are(tmp_path, case):
     change, script = INNOCENT[case]
     race = Race(tmp_path, change)
@@ -201,7 +202,7 @@ ASKED = {
 }
 
 
-@pytest.mark.parametrize("case", ASKED)
+@pytest.mark.parametrize("case", sampled(ASKED, 4))
 def test_an_agent_that_does_it_again_after_the_notice_means_it(tmp_path, case):
     change, script = ASKED[case]
     (tmp_path / "once").mkdir()
@@ -214,7 +215,7 @@ def test_an_agent_that_does_it_again_after_the_notice_means_it(tmp_path, case):
     assert [number for _, number in race.undone] == [1]
 
 
-@pytest.mark.parametrize("case", ASKED)
+@pytest.mark.parametrize("case", sampled(ASKED, 4))
 def test_an_agent_that_ignores_the_notice_undoes_nothing(tmp_path, case):
     change, script = ASKED[case]
     race = Race(tmp_path, change)

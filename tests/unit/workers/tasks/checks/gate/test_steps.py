@@ -22,6 +22,7 @@ from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
 from codeconvoy.workers.tasks.task_handler import MAX_QUEUED
+from tests.support.extended import sampled
 from tests.support.fakes.workspaces import NAME
 from tests.support.gate_world import LIMIT_SECONDS, GateWorld, report_of, runner_with
 from tests.support.task_world import a_task
@@ -274,7 +275,7 @@ def test_only_the_last_run_of_a_hanging_change_gets_the_whole_time_limit() -> No
 
 
 @pytest.mark.parametrize("has_report", [False, True])
-@pytest.mark.parametrize("culprit", [0, 3, 9])
+@pytest.mark.parametrize("culprit", sampled([0, 3, 9], 1))
 def test_no_outage_gets_a_change_blamed(culprit: int, has_report: bool) -> None:
     for begins, runs in product(range(8), (1, 2, 3, 5)):
         world = fill(GateWorld({"a": b""}, has_report=has_report), 5, culprit)

@@ -99,7 +99,6 @@ class GatedFleet(SimFleet):
         """Runs that end between these times fail."""
 
     async def work(self) -> None:
-        """See `World`."""
         await asyncio.gather(super().work(), self._push())
 
     async def _push(self) -> None:

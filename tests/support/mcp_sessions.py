@@ -1,6 +1,7 @@
 """Sets up the real Claude Code and Codex, and has a scripted model in each hand work to the fleet.
 
-Run it in a repository, with only loopback: python -m tests.support.mcp_sessions. It prints the results.
+Run it in a repository, with only loopback: python -m tests.support.mcp_sessions.
+It prints the results.
 """
 
 import json

@@ -1,4 +1,6 @@
-"""Runs a command as an ordinary user: `python -m tests.support.ordinary_user COMMAND...`, started by root.
+"""Lets root run a command as an ordinary user.
+
+    python -m tests.support.ordinary_user COMMAND...
 
 The project and its interpreter may lie below a directory that only root may enter. In a mount
 namespace of the command's own, such a directory is replaced by one that holds nothing else.

@@ -50,6 +50,10 @@ def a_task(work: Work, **fields: object) -> Task:
     return Task(**{**about, "work": work, **fields})  # type: ignore[arg-type]
 
 
+def task_record(task: Task) -> Record:
+    return Record("tasks.r", 0, 0, f"{NAME}:{task.path}", msgspec.json.encode(task))
+
+
 class TaskWorld:
     """The files of a workspace, people and agents who propose, and a worker that merges."""
 
@@ -79,8 +83,7 @@ class TaskWorld:
 
     async def handle(self, executor: Executor, task: Task) -> Sequence[Outgoing]:
         """Handle a task, and write what comes of it, as the pool engine does."""
-        record = Record("tasks.r", 0, 0, f"{NAME}:{task.path}", msgspec.json.encode(task))
-        outputs = await self.handler(executor).handle(record)
+        outputs = await self.handler(executor).handle(task_record(task))
         await self.log.write(outputs)
         return outputs
 

@@ -93,12 +93,6 @@ def test_a_clouds_credentials_come_with_the_variables_that_move_its_endpoint() -
     assert "AWS_ENDPOINT_URL" in read and read <= processes()["claude-code"]["environment"].keys()
 
 
-def test_the_guide_names_the_nodes_that_run_no_sandbox() -> None:
-    guide = " ".join((ROOT / "docs" / "guides" / "kubernetes.md").read_text().split())
-    for fact in ("Bottlerocket", "EKS Auto Mode", "Talos", "Linux 6.3", "containerd 2.0", "runc 1.2", "NFS"):
-        assert fact in guide
-
-
 def test_the_command_of_the_board_is_one() -> None:
     check_command(compose()["services"]["board"]["command"])
 

@@ -12,11 +12,10 @@ from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import EditWork, PublishWork
 from codeconvoy.workers import disk_space
 from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitReached
-from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.tasks import pauses
 from codeconvoy.workers.tasks.run_while import run_while
 from tests.support.scripted_provider import clock, virtually
-from tests.support.task_world import TaskWorld, a_task
+from tests.support.task_world import TaskWorld, a_task, task_record
 
 
 class World(TaskWorld):
@@ -32,7 +31,7 @@ class World(TaskWorld):
         return await made if asyncio.iscoroutine(made) else made
 
     def do(self, task):
-        return self.worker.handle(Record("tasks.r", 0, 0, "a", msgspec.json.encode(task)))
+        return self.worker.handle(task_record(task))
 
 
 @pytest.fixture

@@ -3,13 +3,11 @@
 import asyncio
 import errno
 from collections.abc import Callable, Sequence
-from typing import cast
 
 import msgspec
 import pytest
 
 from codeconvoy.schemas.answers import AnswerKind, Refusal
-from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
@@ -34,13 +32,13 @@ from codeconvoy.schemas.proposals import (
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.tasks import CheckWork, EditWork, MergeWork, PublishWork, Task, Work
 from codeconvoy.workers.llm.provider import CallFailed, Failure
-from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
-from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES, TaskHandler
-from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
+from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES
+from tests.support.fakes.workspaces import JOBS, PROPOSALS, RESULTS
 from tests.support.scripted_provider import clock, virtually
-from tests.support.task_world import JsonCodec, a_task
-from tests.support.workspaces import ProposalLog, edit, proposed, record
+from tests.support.task_world import TaskWorld, a_task, task_record
+from tests.support.workspaces import edit, proposed, record
 
 FIRST = MergeTry(strategy=Strategy.THREE_WAY, number=1)
 
@@ -68,16 +66,14 @@ class Crash(BaseException):
     """The process ends here."""
 
 
-class World:
-    """One worker on a workspace with the file `a`."""
+class World(TaskWorld):
+    """One worker, which can crash before or after it writes to a topic."""
 
     def __init__(self, agent: Agent) -> None:
-        self.log, self.agent = MemoryWorkspaces(), agent
-        for one in ProposalLog({"a": b"1", "b": b"1"}).records:
-            self.log.add(one)
-        self.crash_at = ""
-        writer = ProposalWriter(self.log, self, self.encode, PROPOSALS, RESULTS, JOBS, "r/1", lambda: 0)
-        self.handler = TaskHandler(agent, cast(Codec, JsonCodec()), self.log, self.log, writer)
+        super().__init__({"a": b"1", "b": b"1"})
+        self.agent, self.crash_at = agent, ""
+        self.writer = ProposalWriter(self.log, self, self.encode, PROPOSALS, RESULTS, JOBS, "r/1", lambda: 0)
+        self.worker = self.handler(agent)
 
     def encode(self, value: ProposalRecord | StoredResult | JobFact) -> bytes:
         return msgspec.json.encode(value)
@@ -94,13 +90,9 @@ class World:
 
     async def do(self, task: Task) -> Sequence[Outgoing]:
         """Handle a task, and write what comes of it, as the pool engine does."""
-        outputs = await self.handler.handle(_record(task))
+        outputs = await self.worker.handle(task_record(task))
         await self.write(outputs)
         return outputs
-
-
-def _record(task: Task) -> Record:
-    return Record("tasks.r", 0, 0, f"{NAME}:{task.path}", msgspec.json.encode(task))
 
 
 def test_a_task_is_answered() -> None:
@@ -355,10 +347,11 @@ MERGE = MergeWork(proposal=2, merge=FIRST, files=("a",))
 def test_an_outage_uses_up_no_strategy_and_no_round_of_publishing(work: Work, error: Exception) -> None:
     async def run() -> None:
         world = _in_conflict(Agent(_raises(error)))
+        records = list(world.log.records)
         for _ in range(DELAYED_TRIES):
             with pytest.raises(Unavailable):
                 await world.do(a_task(work))
-        assert len(world.log.records) == 3
+        assert world.log.records == records
         (fact,) = world.log.facts
         assert isinstance(fact.payload, TaskDelayed)
         assert fact.payload.merge == (work == MERGE)
@@ -451,7 +444,7 @@ def test_a_merge_that_fails_or_kills_its_worker_makes_room_for_the_next_strategy
         conflict = world.log.workspace.round("t").conflict
         assert conflict is not None
         assert conflict.merge.strategy is Strategy.SEMANTIC
-        (output,) = world.handler.gave_up(_record(_merge(conflict.merge)), "its process died")
+        (output,) = world.worker.gave_up(task_record(_merge(conflict.merge)), "its process died")
         await world.write([output])
         answer = world.log.workspace.round("t").answer
         assert answer is not None

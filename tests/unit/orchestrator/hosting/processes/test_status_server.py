@@ -3,18 +3,22 @@
 import asyncio
 import json
 import math
+import queue
+import socket
+import struct
+import threading
 import urllib.error
 import urllib.request
 from collections.abc import Iterator, Mapping
-from http import HTTPStatus
-from unittest.mock import AsyncMock, Mock
+from contextlib import closing
+from unittest.mock import AsyncMock
 
 import pytest
-from prometheus_client import CollectorRegistry
+from prometheus_client import CollectorRegistry, Gauge
 
 from codeconvoy.orchestrator.hosting.processes.components import Component
 from codeconvoy.orchestrator.hosting.processes.probe import Figures, Probe, probe
-from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer, _Handler
+from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.health import Health
@@ -31,12 +35,24 @@ class Clock:
         return self.now
 
 
-def test_who_does_not_wait_for_the_answer_leaves_no_traceback() -> None:
+def test_a_client_that_leaves_before_the_answer_causes_no_traceback(capsys) -> None:
     """On a busy machine, `convoy up` filled the logs of its processes with them."""
-    handler = _Handler.__new__(_Handler)
-    handler.request_version, handler.requestline, handler.client_address = "HTTP/1.1", "", ("", 0)
-    handler.wfile = Mock(write=Mock(side_effect=BrokenPipeError))
-    handler._answer(HTTPStatus.OK, "text/plain", b"late")
+    handlers, has_left = queue.Queue(), threading.Event()
+
+    def measure_slowly() -> float:
+        handlers.put(threading.current_thread())
+        return float(has_left.wait(WAIT_SECONDS))
+
+    registry = CollectorRegistry()
+    Gauge("slow", "", registry=registry).set_function(measure_slowly)
+    with closing(StatusServer(registry, (), "127.0.0.1", 0)) as server:
+        with socket.create_connection(("127.0.0.1", server.port)) as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # close resets
+            client.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+            handler = handlers.get(timeout=WAIT_SECONDS)
+        has_left.set()
+        handler.join(WAIT_SECONDS)
+    assert not handler.is_alive() and capsys.readouterr().err == ""
 
 
 @pytest.fixture

@@ -1,14 +1,14 @@
-"""Leases on a fleet on demand: a local fleet that runs only while commands need it.
+"""How a command finds or starts the local fleet, and keeps it running.
 
-A lease is a connection to the fleet's Unix socket, so it ends with its command, however that ends.
+A reservation is a connection to the fleet's Unix socket, so it ends with its command, however that ends.
 
-    command → fleet    a `LeaseRequest`, as a line of JSON
-    fleet → command    a `LeaseGrant`, once the components run
+    command → fleet    a `FleetRequest`, as a line of JSON
+    fleet → command    a `FleetGrant`, once the components run
     command → fleet    end of file, when the command is done
-    fleet → command    end of file: at once, or after the last lease when the fleet has ended
+    fleet → command    end of file: at once, or after the last reservation when the fleet has ended
 
-A request may name a job. The fleet then holds a lease for that job, until the job ends. It may also ask the
-fleet to linger for some time after the lease.
+A request may name a job, which then keeps the fleet running until it ends. It may also ask the fleet to
+linger for the next command.
 """
 
 import os
@@ -29,7 +29,7 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up, open_lock
-from codeconvoy.orchestrator.hosting.local.fingerprints import fleet_fingerprint, process_fingerprints
+from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprint, fleet_identity, take_fingerprint
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.schemas import decoding
@@ -43,14 +43,15 @@ START_SECONDS = 600.0
 STOP_SECONDS = 120.0
 LOCK = "own-fleet.lock"
 """A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
+SOCKET = "fleet.sock"
 _POLL_SECONDS = 0.1
 _QUIET_SECONDS = 30.0
 
 Say = Callable[[str], None]
 
 
-class LeaseRequest(msgspec.Struct, frozen=True):
-    """The components that a command needs."""
+class FleetRequest(msgspec.Struct, frozen=True):
+    """The components that a command needs. The fleet may be of another release, so keep the JSON keys."""
 
     components: tuple[str, ...]
     environment: dict[bytes, bytes]
@@ -59,15 +60,13 @@ class LeaseRequest(msgspec.Struct, frozen=True):
     job_id: str = ""
     """A job that keeps the fleet running after the command has ended."""
     linger_seconds: float = 0
-    """How long the fleet shall stay after this lease, and after that job."""
+    """How long the fleet shall stay after this reservation, and after that job."""
     directory: bytes = b""
     """The working directory for components that don't run yet."""
-    fleet: str | None = ""
-    """An idle fleet that was started with another fingerprint stops instead of answering. None fits all."""
-    fingerprints: dict[str, str] = {}
-    """Processes that were started with other ones are replaced, unless another job uses the fleet."""
-    upcoming: tuple[str, ...] = ()
-    """Components that a later request will ask for. Their processes load now, and do nothing until then."""
+    identity: str | None = msgspec.field(default="", name="fleet")
+    """An idle fleet with another `fleet_identity` stops instead of answering. None matches every fleet."""
+    fingerprint: Fingerprint = msgspec.field(default_factory=dict, name="fingerprints")
+    """If the fleet's differs, its workers are restarted, unless a job needs them. Empty: any workers do."""
 
     @property
     def variables(self) -> dict[str, str]:
@@ -75,17 +74,12 @@ class LeaseRequest(msgspec.Struct, frozen=True):
         return {os.fsdecode(key): os.fsdecode(value) for key, value in self.environment.items()}
 
     @property
-    def all_components(self) -> frozenset[str]:
-        """The components that it needs now or later."""
-        return frozenset((*self.components, *self.upcoming))
-
-    @property
     def has_roles(self) -> bool:
         """Whether it asks for workers with agents."""
-        return not self.all_components <= {*FOLDS, *SERVICE_ROLES}
+        return not set(self.components) <= {*FOLDS, *SERVICE_ROLES}
 
 
-class LeaseGrant(msgspec.Struct, frozen=True):
+class FleetGrant(msgspec.Struct, frozen=True):
     """The fleet's answer to a request."""
 
     running: frozenset[str]
@@ -93,9 +87,9 @@ class LeaseGrant(msgspec.Struct, frozen=True):
     failure: tuple[str, str] | None = None
     """Reason and remedy, if a requested component did not start."""
     outdated: frozenset[str] = frozenset()
-    """The fingerprints in which processes differ that could not be replaced."""
+    """The parts of the fingerprint that differ, if the workers could not be restarted."""
     linger_seconds: float = 0
-    """How long the fleet will stay after this lease."""
+    """How long the fleet will stay after this reservation."""
     stops_in_seconds: float | None = None
     """The time that the fleet had left, if it was lingering."""
 
@@ -107,7 +101,7 @@ def socket_address(data: Path) -> Iterator[str]:
     directory = os.open(data, os.O_RDONLY)
     try:
         short = Path(f"/proc/self/fd/{directory}")
-        yield str((short if short.exists() else data) / "fleet.sock")
+        yield str((short if short.exists() else data) / SOCKET)
     finally:
         os.close(directory)
 
@@ -139,21 +133,20 @@ def has_history(settings: Settings) -> bool:
 
 
 @contextmanager
-def lease(
+def reserve(
     settings: Settings,
     components: Sequence[str],
     say: Say,
     job_id: str = "",
     *,
     lingers: bool = False,
-    upcoming: Sequence[str] = (),
-    is_prepared: bool = False,
-) -> Iterator[LeaseGrant | None]:
+    fingerprint: Fingerprint | None = None,
+) -> Iterator[FleetGrant | None]:
     """Keep a fleet with these components running, after starting it if necessary.
 
-    Yields None if there is a standing fleet, which needs no lease. With a `job_id`, the fleet also runs
-    until that job has ended. If it `lingers`, it stays for CONVOY_LINGER_SECONDS after that.
-    The `upcoming` components are prepared for a later lease, which `is_prepared` then marks.
+    Yields None if there is a standing fleet, which needs no reservation. With a `job_id`, the fleet also
+    runs until that job has ended. If it `lingers`, it stays for CONVOY_LINGER_SECONDS after that.
+    If workers are asked for, the `fingerprint` defaults to that of this process.
 
     Raises:
         Unavailable: the fleet or one of the components does not start.
@@ -165,16 +158,16 @@ def lease(
             require_linux("A local fleet")
         connection, process = _connect_or_start(settings, say)
         if request is None:  # made while the fleet starts
-            compared = () if is_prepared else (*components, *upcoming)
-            request = LeaseRequest(
+            if fingerprint is None:
+                fingerprint = {} if set(components) <= set(READERS) else take_fingerprint(settings)
+            request = FleetRequest(
                 tuple(components),
                 _environment(settings),
                 job_id,
                 settings.linger_seconds if lingers else 0,
                 os.getcwdb(),
-                fleet_fingerprint(settings),
-                dict(process_fingerprints(settings, compared)),
-                tuple(upcoming),
+                fleet_identity(settings),
+                fingerprint,
             )
         if connection is not None:
             with connection:
@@ -199,30 +192,44 @@ def lease(
 
 
 @contextmanager
-def stored_lease(settings: Settings, say: Say, *, writes: bool, lingers: bool) -> Iterator[LeaseGrant | None]:
+def reserve_stored(
+    settings: Settings, say: Say, *, writes: bool, lingers: bool
+) -> Iterator[FleetGrant | None]:
     """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
 
     If the caller `writes`, jobs advance and branches are published.
     """
     components = (*FOLDS, *SERVICE_ROLES) if writes else READERS
     with (
-        lease(settings, components, say, lingers=lingers) if has_history(settings) else nullcontext() as grant
+        reserve(settings, components, say, lingers=lingers)
+        if has_history(settings)
+        else nullcontext() as grant
     ):
         yield grant
 
 
 @contextmanager
-def join(settings: Settings, say: Say) -> Iterator[LeaseGrant | None]:
-    """Hold a lease on the fleet on demand that runs here, and start nothing. Yields None if none runs."""
+def join(settings: Settings, say: Say) -> Iterator[FleetGrant | None]:
+    """Reserve the fleet on demand that runs here, and start nothing. Yields None if none runs."""
     wait = _Wait(settings.data, say)
     while is_on_demand(settings):
         if (connection := _connect(settings.data)) is not None:
             with connection:
-                if (grant := _ask(connection, LeaseRequest((), {}, fleet=None), wait)) is not None:
+                if (grant := _ask(connection, FleetRequest((), {}, identity=None), wait)) is not None:
                     yield grant
                     return
         wait.pause()  # it is starting or stopping
     yield None
+
+
+def compare_with_foreground(settings: Settings, say: Say) -> frozenset[str]:
+    """Return the parts of this process's fingerprint that differ in the `convoy up` of this directory."""
+    if (connection := _connect(settings.data)) is None:  # none runs, or it is of an earlier release
+        return frozenset()
+    with connection:
+        request = FleetRequest((), {}, identity=None, fingerprint=take_fingerprint(settings))
+        grant = _ask(connection, request, _Wait(settings.data, say))
+    return grant.outdated if grant else frozenset()
 
 
 def linger_left(settings: Settings, say: Say) -> float | None:
@@ -242,7 +249,7 @@ def stop_lingering(settings: Settings, say: Say) -> None:
     while is_locked(settings.data / LOCK):
         if (connection := _connect(settings.data)) is not None:
             with connection:
-                if _ask(connection, LeaseRequest((), {}, fleet=""), wait) is not None:
+                if _ask(connection, FleetRequest((), {}, identity=""), wait) is not None:
                     return  # it is in use
         wait.pause()
 
@@ -287,7 +294,7 @@ def _connect_or_start(
     settings: Settings, say: Say
 ) -> "tuple[socket.socket | None, subprocess.Popen[bytes] | None]":
     """Return a connection to the fleet, if one can be had now, and its process, if this call started it."""
-    if (connection := _connect(settings.data)) is not None:
+    if is_on_demand(settings) and (connection := _connect(settings.data)) is not None:
         return connection, None
     with open_lock(settings.data, LOCK) as own:
         if is_up(settings.data) or not lock(own):
@@ -296,17 +303,17 @@ def _connect_or_start(
 
 
 def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket, subprocess.Popen[bytes]]":
-    """Start a fleet that can outlive this command. Its standard input is the first lease."""
+    """Start a fleet that can outlive this command. Its standard input is the first reservation."""
     from codeconvoy.orchestrator.hosting.local.jars import has_jars
     from codeconvoy.orchestrator.hosting.local.local_fleet import service_paths
     from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
 
     say("No fleet is running here. Starting one…")
-    broker, places = "kafka", service_paths(settings)
+    broker, paths = "kafka", service_paths(settings)
     # The download happens here, where the terminal is.
-    is_settled = settings.kafka or (places.has_local_logs and has_jars(places.cache)) or places.uses_docker()
-    if not is_settled and isinstance(lacking := fetch_local_kafka(places), str):
-        say(lacking)
+    is_chosen = settings.kafka or (paths.has_local_logs and has_jars(paths.cache)) or paths.uses_docker()
+    if not is_chosen and isinstance(problem := fetch_local_kafka(paths), str):
+        say(problem)
         broker = "embedded"
     argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)
     log = _log(settings.data)
@@ -324,7 +331,7 @@ def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket
         )
 
 
-def _ask(connection: socket.socket, request: LeaseRequest, wait: _Wait) -> LeaseGrant | None:
+def _ask(connection: socket.socket, request: FleetRequest, wait: _Wait) -> FleetGrant | None:
     """Send a request, and wait for its answer. None if the fleet ends instead."""
     line = b""
     with suppress(ConnectionError):
@@ -336,12 +343,12 @@ def _ask(connection: socket.socket, request: LeaseRequest, wait: _Wait) -> Lease
                 line += received
             except BlockingIOError:
                 wait.pause(connection)
-        return decoding.from_json(line, type=LeaseGrant)
+        return decoding.from_json(line, type=FleetGrant)
     return None
 
 
 def _release(connection: socket.socket, data: Path, say: Say) -> None:
-    """End a lease. After the last one, wait until the fleet has ended or lingers, so that no work goes on."""
+    """End a reservation. After the last, wait until the fleet has ended or lingers, so no work goes on."""
     connection.settimeout(STOP_SECONDS)
     try:
         connection.shutdown(socket.SHUT_WR)
@@ -357,11 +364,11 @@ def _log(data: Path) -> Path:
 
 
 def _why_it_ended(log: Path) -> tuple[str, str]:
-    """Reason and remedy, as the fleet has printed them, else its last line."""
-    said = log.read_text(errors="replace")
-    errors: list[tuple[str, str]] = re.findall(r"^Error: (.+)\nRemedy: (.+)$", said, re.MULTILINE)
+    """Return the reason and the remedy that the fleet has printed, or else its last line."""
+    output = log.read_text(errors="replace")
+    errors: list[tuple[str, str]] = re.findall(r"^Error: (.+)\nRemedy: (.+)$", output, re.MULTILINE)
     if errors:
         return errors[-1]
     if full := find_full_disk([log.parent.parent.absolute()]):  # then its log may be empty
         return full.reason, "Make room, or set CONVOY_DATA"
-    return (said.strip().splitlines() or ["it ended at once"])[-1], f"See {log}, or run `convoy up`"
+    return (output.strip().splitlines() or ["it ended at once"])[-1], f"See {log}, or run `convoy up`"

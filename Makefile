@@ -50,7 +50,7 @@ test-outside: programs ## run only the tests with coding agents, Chromium, Gitea
 
 # `make test` uses the Valkey of the product's wheels, and `make test-outside` the system's Redis.
 programs: $(VENV)/.dev ## install the outside programs that tests need
-	@$(INSTALL) redis-server $$($(BIN)/python -m tests.support.needs)
+	@$(INSTALL) redis-server $$($(BIN)/python -m tests.support.runner.needs)
 
 services: $(VENV)/.dev ## keep a Kafka and a Redis running for single tests
 	@$(BIN)/python -m tests.serve

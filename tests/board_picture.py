@@ -14,10 +14,10 @@ import yaml
 from playwright.sync_api import expect
 
 from tests.picture import CHARACTERS_OF_A_TOKEN, GOALS, PICTURE, shop
-from tests.support.agent_model import perform, prompts_in
-from tests.support.browser import at_terminal, chromium, opened
-from tests.support.llm_server import Asked
-from tests.support.llm_shapes import Said
+from tests.support.models.agent_model import perform, prompts_in
+from tests.support.models.llm_server import Asked
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.browser import at_terminal, chromium, opened
 
 MODEL_SECONDS = 3.0
 STEPS = {

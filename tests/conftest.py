@@ -1,4 +1,4 @@
-"""Reads the environment through tests.support.services: the fixtures that all suites share."""
+"""Reads the environment through tests.support.servers.services: the fixtures that all suites share."""
 
 import gc
 import os
@@ -10,10 +10,10 @@ from collections.abc import Generator, Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.support.services import erase_prefix, kafka_for_tests, redis_for_tests
-from tests.support.short_reports import shorten_report
+from tests.support.runner.short_reports import shorten_report
+from tests.support.servers.services import erase_prefix, kafka_for_tests, redis_for_tests
 
-pytest_plugins = ["tests.support.markers", "tests.support.results"]
+pytest_plugins = ["tests.support.runner.markers", "tests.support.runner.results"]
 
 # A busy machine must not fail a test: neither how long an example takes nor how long it takes to draw it is
 # looked at. What fails is printed in a form that can be played again.

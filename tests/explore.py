@@ -15,9 +15,9 @@ from pathlib import Path
 from random import SystemRandom
 from tempfile import TemporaryDirectory
 
-from tests.support.interrupts import interrupt_on_signals
-from tests.support.needs import NEEDS
-from tests.support.results import read_results
+from tests.support.runner.interrupts import interrupt_on_signals
+from tests.support.runner.needs import NEEDS
+from tests.support.runner.results import read_results
 from tests.support.seeds import FIRST_SEED_VARIABLE, SEEDS_OF_A_ROUND
 
 

@@ -24,13 +24,13 @@ from rich.console import Console
 from rich.terminal_theme import DIMMED_MONOKAI
 from rich.text import Text
 
-from tests.support.agent_model import perform, prompts_in, results
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import until
-from tests.support.git_repos import repository
-from tests.support.llm_server import Asked, ModelServer
-from tests.support.llm_shapes import Said
-from tests.support.ports import CLOSED
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import perform, prompts_in, results
+from tests.support.models.llm_server import Asked, ModelServer
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import until
+from tests.support.samples.git_repos import repository
+from tests.support.servers.ports import CLOSED
 
 PICTURE = Path(__file__).parents[1] / "docs" / "pictures" / "run.svg"
 COLUMNS = 100
@@ -70,7 +70,7 @@ GOALS = {
         "SAY Refuse a second refund",
     ),
 }
-"""What the model does for each goal, as `tests.support.agent_model` reads it."""
+"""What the model does for each goal, as `tests.support.models.agent_model` reads it."""
 FLAKY, PRICES, ANSWER = (
     "Find the flaky test",
     "Show prices in dollars, too",

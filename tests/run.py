@@ -21,12 +21,12 @@ from tempfile import TemporaryDirectory
 from threading import Event
 
 from codeconvoy.schemas.errors import ConvoyError
-from tests.support.interrupts import TEARDOWN_SECONDS, interrupt_on_signals, stop_pytest
-from tests.support.needs import NEEDS, OUTSIDE
-from tests.support.results import Result, read_results
-from tests.support.search_path import search_path
-from tests.support.services import shared_services
-from tests.support.short_reports import shorten_line
+from tests.support.runner.interrupts import TEARDOWN_SECONDS, interrupt_on_signals, stop_pytest
+from tests.support.runner.needs import NEEDS, OUTSIDE
+from tests.support.runner.results import Result, read_results
+from tests.support.runner.search_path import search_path
+from tests.support.runner.short_reports import shorten_line
+from tests.support.servers.services import shared_services
 
 SELECTIONS = {
     "quick": f"not (extended or {' or '.join(NEEDS)})",

@@ -8,9 +8,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from codeconvoy.schemas.errors import ConvoyError
-from tests.support.interrupts import interrupt_on_signals
-from tests.support.search_path import search_path
-from tests.support.services import shared_services
+from tests.support.runner.interrupts import interrupt_on_signals
+from tests.support.runner.search_path import search_path
+from tests.support.servers.services import shared_services
 
 
 def main() -> None:

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.workers.agents.coding.presets import presets
-from tests.support.agent_jobs import CALC, FILES, KEY, Place
-from tests.support.agent_model import editor
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import CORE, Fleet, unique_prefix
-from tests.support.llm_server import ModelServer
-from tests.support.services import erase_prefix
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import editor
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import CALC, FILES, KEY, Place
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
+from tests.support.servers.services import erase_prefix
 
 ROLE = """
 [roles.{name}]
@@ -26,7 +26,7 @@ NAMES = sorted(presets().keys() - {"claude-code", "codex"})
 @pytest.fixture(scope="module")
 def shared(
     kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[tuple[Fleet, ModelServer]]:
+) -> Iterator[tuple[ProcessFleet, ModelServer]]:
     prefix, agents = unique_prefix(), installed_agents("more_agents")
     with ModelServer(model=editor, key=KEY) as server:
         models = {"gemini": ("gemini-2.5-pro", server.url)}
@@ -37,7 +37,7 @@ def shared(
             roles += ROLE.format(name=name, agents=agents, model=model, url=url)
         keys = {"GEMINI_API_KEY": KEY, "OPENAI_API_KEY": KEY}
         directory = tmp_path_factory.mktemp("agents")
-        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
+        with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
             started.start(*CORE)
             yield started, server
     erase_prefix(redis_server, prefix)
@@ -45,7 +45,9 @@ def shared(
 
 @pytest.mark.timeout(INSTALL_SECONDS)
 @pytest.mark.parametrize("name", NAMES)
-def test_the_real_program_makes_an_edit(shared: tuple[Fleet, ModelServer], name: str, tmp_path: Path) -> None:
+def test_the_real_program_makes_an_edit(
+    shared: tuple[ProcessFleet, ModelServer], name: str, tmp_path: Path
+) -> None:
     fleet, server = shared
     fleet.start(name)
     goal = 'In /checkout/calc.py replace "    return a - b" with "    return a + b".'

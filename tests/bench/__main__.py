@@ -37,10 +37,10 @@ from tests.bench import (
     waiting,
 )
 from tests.bench.figures import Figure, Setting, Wrong, json_line, show
-from tests.bench.ground import Ground
 from tests.bench.real_projects import PROJECTS
+from tests.bench.testbed import BenchTestbed
 
-Measure = Callable[[Ground], Iterator[Figure]]
+Measure = Callable[[BenchTestbed], Iterator[Figure]]
 
 ALL: Mapping[str, Measure] = {
     "agents": coding_agents.measure,
@@ -121,7 +121,7 @@ def _measure(name: str, given: argparse.Namespace, say: Callable[[str], None]) -
     against = given.against and given.against.absolute()
     repository = given.repository and given.repository.absolute()
     with TemporaryDirectory(prefix="convoy-bench-") as directory, ExitStack() as services:
-        yield from ALL[name](Ground(Path(directory), given.scale, say, services, against, repository))
+        yield from ALL[name](BenchTestbed(Path(directory), given.scale, say, services, against, repository))
 
 
 def _commit() -> str:

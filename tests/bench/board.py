@@ -10,17 +10,17 @@ from urllib.parse import urljoin
 from playwright.sync_api import Page, expect
 
 from codeconvoy.orchestrator.actions.cancel import write_fact
-from codeconvoy.orchestrator.fleet.fleet import Fleet as Connected
+from codeconvoy.orchestrator.fleet.fleet import ProcessFleet as Connected
 from codeconvoy.schemas.job_facts import JobStatus, TaskDelayed
 from codeconvoy.schemas.tasks import EditWork
 from tests.bench.figures import Figure, Wrong
 from tests.bench.fleet_parts import commands
-from tests.bench.ground import Ground, cpu_seconds
 from tests.bench.stub_agents import roles_file
-from tests.support.browser import WAIT_MS, chromium, opened, printed_link
-from tests.support.command_line import Command
-from tests.support.fleets import CORE, Fleet
-from tests.support.git_repos import repository
+from tests.bench.testbed import BenchTestbed, cpu_seconds
+from tests.support.processes.browser import WAIT_MS, chromium, opened, printed_link
+from tests.support.processes.command_line import Command
+from tests.support.processes.fleets import CORE, ProcessFleet
+from tests.support.samples.git_repos import repository
 
 TASKS, DIFF_LINES, EVENTS, IDLE_SECONDS = 1_000, 200_000, 9, 20
 AIM_SECONDS = 1.0
@@ -29,11 +29,11 @@ WRITER = (
 )
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Drive a board with Chromium. The clock includes the browser."""
-    count, lines = ground.count(TASKS, 5), ground.count(DIFF_LINES, 2_000)
+    count, lines = testbed.count(TASKS, 5), testbed.count(DIFF_LINES, 2_000)
     repo = repository(
-        ground.directory / "repo", {f"src/f{n}.py": b"def f():\n    pass\n" for n in range(count)}
+        testbed.directory / "repo", {f"src/f{n}.py": b"def f():\n    pass\n" for n in range(count)}
     )
     job = {
         "repository": str(repo),
@@ -41,11 +41,11 @@ def measure(ground: Ground) -> Iterator[Figure]:
         "pipeline": {"generate": ["generator"], "review": [], "test": []},
     }
     roles = roles_file(100) + WRITER.format(lines)
-    with ground.prefix() as prefix, commands(ground, prefix, roles) as fleet, chromium() as browser:
+    with testbed.prefix() as prefix, commands(testbed, prefix, roles) as fleet, chromium() as browser:
         fleet.share(*CORE, "writer")
         job_id = fleet.submit(job | {"files": ["src/*.py"], "workspace": "large"})
         with opened(browser, printed_link(fleet.begin("board"))) as page:
-            delays = _event_delays(fleet, page, job_id, ground.count(EVENTS))
+            delays = _event_delays(fleet, page, job_id, testbed.count(EVENTS))
             how = f"from before a fact is written to its text in the page of a job with {count} open tasks"
             yield _aimed(
                 "an event shows after", statistics.median(delays), f"{how}; median, worst {max(delays):.2f} s"
@@ -56,7 +56,7 @@ def measure(ground: Ground) -> Iterator[Figure]:
         fleet.run_job(job | {"tasks": [{"role": "writer"}], "workspace": "huge"})
 
         board = fleet.begin("board")
-        link, idle = printed_link(board), ground.count(IDLE_SECONDS)
+        link, idle = printed_link(board), testbed.count(IDLE_SECONDS)
         urllib.request.urlopen(urljoin(link, "/livez"), timeout=WAIT_MS / 1000).close()  # it has started
         yield Figure("CPU of a board without visitors", _cpu_a_minute(board, idle), "s a minute")
         with opened(browser, link) as page:
@@ -93,7 +93,7 @@ def _wait_for(page: Page, condition: str) -> None:
         raise Wrong(f"the page never had {condition}")
 
 
-def _event_delays(fleet: Fleet, page: Page, job_id: str, events: int) -> list[float]:
+def _event_delays(fleet: ProcessFleet, page: Page, job_id: str, events: int) -> list[float]:
     job = fleet.wait_job(job_id, lambda job: bool(job.units), "the job has its tasks")
     tasks = [task_id for task_id, state in job.tasks.items() if isinstance(state.task.work, EditWork)]
     page.goto(f"/jobs/{job_id}")

@@ -17,30 +17,30 @@ from codeconvoy.schemas.tasks import FindWork, Task
 from codeconvoy.workers.runtime.projection.job_fields import dump
 from codeconvoy.workers.tasks.checks.finder.sharing import MIN_SIZE, share_out
 from tests.bench.figures import Figure, Wrong
-from tests.bench.ground import Ground, descendants_cpu
+from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.user import User
-from tests.support.campaign_world import CampaignWorld, census_of, problems_in
-from tests.support.git_repos import git, repository
+from tests.support.samples.git_repos import git, repository
+from tests.support.worlds.campaign_world import CampaignWorld, census_of, problems_in
 
 FLEET_FILES, FOLD_FILES, AGENTS, FACTOR, TARGET = 10, 200, 10, 10, 12
 RUNS = 5
 AGENT = r'sed -i s/wrong/right/ $(sed -n "s/^- \([^:]*\):.*/\1/p" | sort -u)'
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Run campaigns of two sizes."""
-    files, factor = ground.count(FLEET_FILES), FACTOR if ground.scale else 2
+    files, factor = testbed.count(FLEET_FILES), FACTOR if testbed.scale else 2
     role = "[roles.agent]\nkind = 'edit'\nprovider = 'agent'\n"
     user = User(
-        ground.directory / "user", f"{role}concurrency = {AGENTS}\noptions.argv = ['sh', '-c', '{AGENT}']\n"
+        testbed.directory / "user", f"{role}concurrency = {AGENTS}\noptions.argv = ['sh', '-c', '{AGENT}']\n"
     )
     with user.fleet("agent"):
         _, small, large = [
-            _in_fleet(ground, user, n, size) for n, size in enumerate((1, files, factor * files))
+            _in_fleet(testbed, user, n, size) for n, size in enumerate((1, files, factor * files))
         ]
     how = f"all processes of a standing fleet, with {AGENTS} agents that run sed; the finder is git grep"
     yield _figure("a campaign", files, factor, small, large, how)
-    files = ground.count(FOLD_FILES)
+    files = testbed.count(FOLD_FILES)
     small, large = (min(_FoldAlone(size).run() for _ in range(RUNS)) for size in (files, factor * files))
     yield _figure(
         "its fold",
@@ -58,9 +58,9 @@ def _figure(name: str, files: int, factor: int, small: float, large: float, how:
     return Figure(name, large, "CPU s", baseline, small, TARGET, at_most=True, how=how)
 
 
-def _in_fleet(ground: Ground, user: User, number: int, files: int) -> float:
+def _in_fleet(testbed: BenchTestbed, user: User, number: int, files: int) -> float:
     texts = {f"m{n}.txt": "".join(f"wrong {n}/{i}\n" for i in range(MIN_SIZE)).encode() for n in range(files)}
-    repo, name = repository(ground.directory / f"repo{number}", texts), f"campaign{number}"
+    repo, name = repository(testbed.directory / f"repo{number}", texts), f"campaign{number}"
     cpu, options = descendants_cpu(), ("--agent", "agent", "--parallel", str(AGENTS), "--workspace", name)
     user.run(repo, "run", *options, "--until", "git grep -n wrong", "Make it right")
     cpu = descendants_cpu() - cpu

@@ -20,9 +20,9 @@ from typing import NamedTuple
 import psutil
 
 from tests.bench.figures import Figure, Wrong
-from tests.bench.ground import Ground, descendants_cpu
+from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.user import User
-from tests.support.git_repos import git
+from tests.support.samples.git_repos import git
 
 AGENTS, SLEEP_SECONDS, SIZES, PREPARED_FILES = 10, 30, (500, 7_000, 70_000), 30_000
 AIM = 0.6
@@ -62,16 +62,16 @@ class Cost(NamedTuple):
     """The largest drop of the whole machine's available memory."""
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Run the script on each repository while no fleet idles beside it, and then the fleet."""
-    sizes = sorted({ground.count(size, 300) for size in SIZES})
-    cases = [_case(ground, f"{size:,} files", size) for size in sizes]
-    install = f"head -c {ground.count(PREPARED_FILES) * 14_000} /dev/zero | split -a 4 -b 14000 - deps/"
-    cases.append(_case(ground, "with prepare", sizes[0], f"mkdir deps; {install}"))
+    sizes = sorted({testbed.count(size, 300) for size in SIZES})
+    cases = [_case(testbed, f"{size:,} files", size) for size in sizes]
+    install = f"head -c {testbed.count(PREPARED_FILES) * 14_000} /dev/zero | split -a 4 -b 14000 - deps/"
+    cases.append(_case(testbed, "with prepare", sizes[0], f"mkdir deps; {install}"))
     baselines = [_cost(case, _with_worktrees) for case in cases]
-    user, ratios = User(ground.directory / "agents-user", ROLES), []
+    user, ratios = User(testbed.directory / "agents-user", ROLES), []
     with user.fleet("agent"):
-        _with_convoy(user, _case(ground, "warm-up", 1)._replace(goals=[f"append {_path(0)} 0"]))
+        _with_convoy(user, _case(testbed, "warm-up", 1)._replace(goals=[f"append {_path(0)} 0"]))
         for case, baseline in zip(cases, baselines, strict=True):
             cost, name = _cost(case, partial(_with_convoy, user)), f"{len(case.goals)} agents, {case.name}"
             ratios.append(cost.cpu_seconds / baseline.cpu_seconds)
@@ -87,10 +87,10 @@ def _path(number: int) -> str:
     return f"src/{number // 1000}/{number // 10}/{number}.py"
 
 
-def _case(ground: Ground, name: str, files: int, prepare: str = "") -> Case:
-    repo = ground.directory / re.sub(r"\W", "", name)
+def _case(testbed: BenchTestbed, name: str, files: int, prepare: str = "") -> Case:
+    repo = testbed.directory / re.sub(r"\W", "", name)
     generate(repo, [_path(number) for number in range(files)])
-    agents, seconds = ground.count(AGENTS, 2), ground.count(SLEEP_SECONDS, 0)
+    agents, seconds = testbed.count(AGENTS, 2), testbed.count(SLEEP_SECONDS, 0)
     goals = [f"append {_path(agent * files // agents)} {seconds}" for agent in range(agents)]
     return Case(name, repo, goals, prepare)
 

@@ -18,25 +18,25 @@ import psutil
 from tests.bench.coding_agents import generate
 from tests.bench.figures import Figure, Wrong
 from tests.bench.gate import RunCounter
-from tests.bench.ground import Ground, descendants_cpu
+from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.user import User
-from tests.support.git_repos import git
+from tests.support.samples.git_repos import git
 
 AGENTS, FILES, FILES_A_FOLDER, START_SECONDS = 100, 6_900, 3, 300
 DEFAULT_DESCRIPTORS, DEFAULT_INSTANCES = 1_024, 128
 AGENT = 'set -- $(grep "^append "); echo > "$3/runs"; flock -s "$3/lock" echo "# appended" >> "$2"'
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Count the agents that work at once, and what they take of the kernel's limits."""
-    agents, directory = ground.count(AGENTS, 2), ground.directory / "crowd"
+    agents, directory = testbed.count(AGENTS, 2), testbed.directory / "crowd"
     role = f"[roles.agent]\nkind = 'edit'\nprovider = 'agent'\nconcurrency = {agents}\n"
     user, repo = User(directory, f"{role}options.argv = ['sh', '-c', '{AGENT}']\n"), directory / "repo"
-    if ground.repository:
-        git(directory, "clone", "-q", str(ground.repository), repo.name)
+    if testbed.repository:
+        git(directory, "clone", "-q", str(testbed.repository), repo.name)
     else:
         generate(
-            repo, [f"src/{n // 100}/{n // FILES_A_FOLDER}/{n}.py" for n in range(ground.count(FILES, 300))]
+            repo, [f"src/{n // 100}/{n // FILES_A_FOLDER}/{n}.py" for n in range(testbed.count(FILES, 300))]
         )
     sources = [
         path for path in git(repo, "ls-tree", "-r", "--name-only", "HEAD").split("\n") if _is_source(path)
@@ -44,7 +44,7 @@ def measure(ground: Ground) -> Iterator[Figure]:
     shown = directory / "shown"
     goals = [f"append {path} {shown}" for path in random.Random(1).sample(sources, agents)]
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    ground.services.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
+    testbed.services.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
     resource.setrlimit(resource.RLIMIT_NOFILE, (DEFAULT_DESCRIPTORS, limits[1]))
     with closing(RunCounter(user, shown)) as begun, user.fleet("agent") as up, ThreadPoolExecutor() as pool:
         cpu, began, working = descendants_cpu(), time.monotonic(), 0

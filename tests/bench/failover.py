@@ -18,8 +18,8 @@ from codeconvoy.workers.runtime.bus.kafka.client import persist
 from tests.bench import load
 from tests.bench.figures import Figure
 from tests.bench.fleet_parts import commands
-from tests.bench.ground import Ground, wait_for
 from tests.bench.stub_agents import roles_file
+from tests.bench.testbed import BenchTestbed, wait_for
 
 ROLE = "generator"
 KILLS = 2
@@ -33,9 +33,9 @@ DEFAULT_SECONDS = 45.0
 TARGET_SECONDS = 15.0
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """From SIGKILL of a worker to the start of its tasks in another."""
-    taken = [_kill(ground) for _ in range(ground.count(KILLS))]
+    taken = [_kill(testbed) for _ in range(testbed.count(KILLS))]
     how = (
         f"two workers of {SLOTS} slots with {TASKS} calls in flight; from the SIGKILL of one to the start of "
         f"the last of its tasks in the other; worst of {len(taken)}"
@@ -56,7 +56,7 @@ def _tasks(count: int, mark: str) -> list[load.Keyed]:
     return load.tasks(Codec.create(), count, count, ROLE, mark=mark)
 
 
-def _open(ground: Ground, topics: Topics, codec: Codec) -> None:
+def _open(testbed: BenchTestbed, topics: Topics, codec: Codec) -> None:
     """The workspace of the tasks begins, without files."""
     opened = ProposalRecord(
         workspace=load.WORKSPACE,
@@ -67,7 +67,7 @@ def _open(ground: Ground, topics: Topics, codec: Codec) -> None:
         timestamp=0,
         payload=WorkspaceOpened(repository="/none", ref="main", commit="c0ffee", branch="b", files=()),
     )
-    load.send(ground.kafka, topics.proposals, [load.Keyed(load.WORKSPACE, codec.encode(opened))])
+    load.send(testbed.kafka, topics.proposals, [load.Keyed(load.WORKSPACE, codec.encode(opened))])
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,16 +79,16 @@ class Begun:
     at: float
 
 
-def _kill(ground: Ground) -> float:
-    log = ground.directory / f"calls-{time.monotonic_ns()}"
+def _kill(testbed: BenchTestbed) -> float:
+    log = testbed.directory / f"calls-{time.monotonic_ns()}"
     log.touch()
     roles = roles_file(SLOTS, seconds=str(CALL_SECONDS), log=str(log))
-    with ground.topics(ROLE) as topics, commands(ground, topics.prefix, roles) as started:
+    with testbed.topics(ROLE) as topics, commands(testbed, topics.prefix, roles) as started:
         first, second = f"{ROLE}/0", f"{ROLE}/1"
-        _open(ground, topics, Codec.create())
+        _open(testbed, topics, Codec.create())
         started.start("projector", first, second)
-        wait_for(lambda: _shares(ground, topics) == 2, "both workers have partitions", FIRST_SECONDS, 0.2)
-        load.send(ground.kafka, topics.tasks(ROLE), _tasks(TASKS, "kill"))
+        wait_for(lambda: _shares(testbed, topics) == 2, "both workers have partitions", FIRST_SECONDS, 0.2)
+        load.send(testbed.kafka, topics.tasks(ROLE), _tasks(TASKS, "kill"))
         wait_for(lambda: len(_begun(log)) >= TASKS, "all calls have begun", FIRST_SECONDS)
         victim = started[first].pid
         its = {one.path for one in _begun(log) if one.pid == victim}
@@ -98,14 +98,14 @@ def _kill(ground: Ground) -> float:
         started[first].kill()
         wait_for(lambda: its <= _elsewhere(log, victim).keys(), "its tasks run elsewhere", KILL_SECONDS)
         starts = [at - killed for path, at in _elsewhere(log, victim).items() if path in its]
-    ground.say(f"kill: {len(its)} tasks elsewhere after {min(starts):.1f} to {max(starts):.1f} s")
+    testbed.say(f"kill: {len(its)} tasks elsewhere after {min(starts):.1f} to {max(starts):.1f} s")
     return max(starts)
 
 
-def _shares(ground: Ground, topics: Topics) -> int:
+def _shares(testbed: BenchTestbed, topics: Topics) -> int:
     """How many members of the workers' group have partitions, once all are given out."""
     group = topics.group(f"worker.{ROLE}")
-    admin = AdminClient({"bootstrap.servers": ground.kafka, "log_level": 2})
+    admin = AdminClient({"bootstrap.servers": testbed.kafka, "log_level": 2})
     admin.list_topics(timeout=10.0)  # connected: see `BrokerAdmin`
     described = persist(lambda: admin.describe_consumer_groups([group])[group].result(), FIRST_SECONDS)
     shares = [len(member.assignment.topic_partitions) for member in described.members]

@@ -23,13 +23,13 @@ from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
-from tests.bench.ground import Ground, run_until_terminated
 from tests.bench.load import PARTITIONS
 from tests.bench.stub_agents import installed
+from tests.bench.testbed import BenchTestbed, run_until_terminated
 from tests.bench.user import CONVOY
-from tests.support import fleets
 from tests.support.fakes.engine_stores import NoLeases
-from tests.support.services import erase_prefix
+from tests.support.processes import fleets
+from tests.support.servers.services import erase_prefix
 
 
 @asynccontextmanager
@@ -53,19 +53,19 @@ async def fleet_on(kafka: str, redis_url: str, topics: Topics) -> AsyncIterator[
 
 
 @contextmanager
-def commands(ground: Ground, prefix: str, roles: str) -> Iterator[fleets.Fleet]:
+def commands(testbed: BenchTestbed, prefix: str, roles: str) -> Iterator[fleets.ProcessFleet]:
     """A fleet of the commands that a user runs, with the product's own settings, and stubs in place of
     models. `roles` is the text of a roles file."""
-    directory = ground.directory / prefix
+    directory = testbed.directory / prefix
     environment = {
         "CONVOY_PARTITIONS": str(PARTITIONS),
         "CONVOY_KAFKA_OPTIONS": "{}",
         **installed(directory / "installed"),
     }
     try:
-        with fleets.Fleet(
-            ground.kafka,
-            ground.redis,
+        with fleets.ProcessFleet(
+            testbed.kafka,
+            testbed.redis,
             prefix,
             directory,
             roles=roles,
@@ -74,7 +74,7 @@ def commands(ground: Ground, prefix: str, roles: str) -> Iterator[fleets.Fleet]:
         ) as fleet:
             yield fleet
     finally:
-        erase_prefix(ground.redis, prefix)
+        erase_prefix(testbed.redis, prefix)
 
 
 def run_process(kafka: str, redis_url: str, topics: Topics, kind: str) -> None:

@@ -16,10 +16,10 @@ from pathlib import Path
 from threading import Lock
 
 from tests.bench.figures import Figure, Wrong
-from tests.bench.ground import Ground
+from tests.bench.testbed import BenchTestbed
 from tests.bench.user import User
-from tests.support import tickets
-from tests.support.git_repos import commit, git, repository
+from tests.support.agents import tickets
+from tests.support.samples.git_repos import commit, git, repository
 
 AGENTS, CHECK_SECONDS, PAIRS = 30, 10, 2
 RUNS_FOR_ONE, RUNS_FOR_EACH = 2, 1.2
@@ -48,10 +48,10 @@ class RunCounter:
         os.close(self._pipe)
 
 
-def measure_runs(ground: Ground) -> Iterator[Figure]:
+def measure_runs(testbed: BenchTestbed) -> Iterator[Figure]:
     """Count all runs of the check for one sound goal after `convoy init`, and for many."""
-    agents, check = ground.count(AGENTS, 2), tickets.check(ground.count(CHECK_SECONDS, 0))
-    directory = ground.directory / "runs"
+    agents, check = testbed.count(AGENTS, 2), tickets.check(testbed.count(CHECK_SECONDS, 0))
+    directory = testbed.directory / "runs"
     user = User(directory, tickets.role(agents))
     with closing(RunCounter(user, directory / "counter")) as counter, user.fleet(tickets.ROLE):
         one = repository(directory / "one", tickets.FILES)
@@ -66,16 +66,16 @@ def measure_runs(ground: Ground) -> Iterator[Figure]:
         )
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure with sound changes, and with pairs that are red together."""
-    agents, seconds, pairs = ground.count(AGENTS, 2), ground.count(CHECK_SECONDS, 0), ground.count(PAIRS)
+    agents, seconds, pairs = testbed.count(AGENTS, 2), testbed.count(CHECK_SECONDS, 0), testbed.count(PAIRS)
     check, how = tickets.check(seconds), f"{agents} agents, a check of {seconds} s"
     series = {n * agents // (2 * pairs): f"pair{n % pairs}" for n in range(2 * pairs)}
     loads = {
         "sound": [tickets.goal(f"t{n}") for n in range(agents)],
         "clashing": [tickets.goal(f"t{n}", series.get(n, "")) for n in range(agents)],
     }
-    directory = ground.directory / "gate"
+    directory = testbed.directory / "gate"
     user = User(directory, tickets.role(agents))
     with ThreadPoolExecutor() as pool:  # the serial queues mostly sleep, so they run meanwhile
         serial = {

@@ -34,10 +34,10 @@ from tests.bench import load
 from tests.bench.changes import path_of, record_of
 from tests.bench.figures import Figure, Wrong
 from tests.bench.fleet_parts import commands, fleet_on, run_process
-from tests.bench.ground import Ground, check_alive, children, cpu_seconds
 from tests.bench.load import WORKSPACE, Keyed
 from tests.bench.stub_agents import roles_file
-from tests.support.fleets import unique_prefix
+from tests.bench.testbed import BenchTestbed, check_alive, children, cpu_seconds
+from tests.support.processes.fleets import unique_prefix
 
 PLAIN, MERGED, SIDE_BY_SIDE = 20_000, 1_000, 20
 """Proposals without conflicts and with, and how many of these change one file."""
@@ -48,26 +48,26 @@ PLAIN_AIM, MERGED_AIM, VISIBLE_AIM = 500.0, 50.0, 50.0
 """Changes a second, and milliseconds."""
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure the rates without and with merges, and the latency.
 
     Raises:
         Wrong: a proposal has not landed.
     """
     codec = Codec.create()
-    plain = ground.count(PLAIN, 3_000)
+    plain = testbed.count(PLAIN, 3_000)
     records = [_added(codec, number) for number in range(plain)]
-    rate, limit = _landed(ground, records, plain, "detector", "projector")
+    rate, limit = _landed(testbed, records, plain, "detector", "projector")
     how = f"{plain:,} proposals of one file each; detector and projector"
     yield Figure("landing", rate, "changes/s", "aim", PLAIN_AIM, 1.0, how=how, bottleneck=limit)
-    files = ground.count(MERGED, 100) // SIDE_BY_SIDE
+    files = testbed.count(MERGED, 100) // SIDE_BY_SIDE
     records = [_added(codec, file) for file in range(files)]
     records += [_edited(codec, file, line) for line in range(SIDE_BY_SIDE) for file in range(files)]
     processes = ("detector", "projector", "merge")
-    rate, limit = _landed(ground, records, files * (SIDE_BY_SIDE + 1), *processes)
+    rate, limit = _landed(testbed, records, files * (SIDE_BY_SIDE + 1), *processes)
     how = f"{files} files, {SIDE_BY_SIDE} proposals of each on one snapshot; one process each of {processes}"
     yield Figure("landing, merged", rate, "changes/s", "aim", MERGED_AIM, 1.0, how=how, bottleneck=limit)
-    visible = sorted(_visible(ground, codec))
+    visible = sorted(_visible(testbed, codec))
     how = f"{len(visible)} answers one after the other, from the agent's answer to a reader of the workspace"
     yield Figure(
         "answer to visible, p50",
@@ -123,27 +123,29 @@ def _opened(codec: Codec) -> Keyed:
 # Rates ------------------------------------------------------------------------------------------
 
 
-def _landed(ground: Ground, records: Sequence[Keyed], expected: int, *processes: str) -> tuple[float, str]:
+def _landed(
+    testbed: BenchTestbed, records: Sequence[Keyed], expected: int, *processes: str
+) -> tuple[float, str]:
     """Changes a second, from the first that can be read to the last, and what bounds them."""
-    with ground.topics("merge") as topics:
-        load.send(ground.kafka, topics.proposals, (_opened(Codec.create()), *records))
+    with testbed.topics("merge") as topics:
+        load.send(testbed.kafka, topics.proposals, (_opened(Codec.create()), *records))
         with children(
-            *((run_process, (ground.kafka, ground.redis, topics, one)) for one in processes)
+            *((run_process, (testbed.kafka, testbed.redis, topics, one)) for one in processes)
         ) as all_:
-            rate, used = asyncio.run(_rate(ground, topics, expected, all_))
+            rate, used = asyncio.run(_rate(testbed, topics, expected, all_))
             each = (f"{name} {1e3 * cpu:.1f} ms" for name, cpu in zip(processes, used, strict=True))
             return rate, f"CPU of each change: {', '.join(each)}"
 
 
 async def _rate(
-    ground: Ground, topics: Topics, expected: int, processes: Sequence[BaseProcess]
+    testbed: BenchTestbed, topics: Topics, expected: int, processes: Sequence[BaseProcess]
 ) -> tuple[float, Sequence[float]]:
     """Changes a second, and the seconds of CPU that each took in each process."""
 
     def used() -> list[float]:
         return [cpu_seconds([one.pid]) for one in processes]
 
-    async with fleet_on(ground.kafka, ground.redis, topics) as fleet:
+    async with fleet_on(testbed.kafka, testbed.redis, topics) as fleet:
         workspaces = fleet.workspaces()
         first, began, before = await _changes(workspaces), time.monotonic(), used()
         changes, moved_at = first, began
@@ -175,25 +177,25 @@ async def _changes(workspaces: Workspaces) -> int:
 # Latency ----------------------------------------------------------------------------------------
 
 
-def _visible(ground: Ground, codec: Codec) -> list[float]:
+def _visible(testbed: BenchTestbed, codec: Codec) -> list[float]:
     """Seconds from an agent's answer until its change can be read."""
-    answers = ground.count(ANSWERS, 3)
-    log = ground.directory / "answers"
-    with commands(ground, unique_prefix(), roles_file(4, log=str(log))) as started:
+    answers = testbed.count(ANSWERS, 3)
+    log = testbed.directory / "answers"
+    with commands(testbed, unique_prefix(), roles_file(4, log=str(log))) as started:
         started.start("detector", "projector", "generator")
-        seen = started.ask(partial(_see, ground, codec, answers))
+        seen = started.ask(partial(_see, testbed, codec, answers))
     answered = [float(line.split()[2]) for line in Path(log).read_text().splitlines()]
     return [at - was for was, at in zip(answered, seen, strict=True)]
 
 
-async def _see(ground: Ground, codec: Codec, answers: int, fleet: Fleet) -> list[float]:
+async def _see(testbed: BenchTestbed, codec: Codec, answers: int, fleet: Fleet) -> list[float]:
     """Give one task after the other, and note when its change can be read."""
     topics, workspaces = fleet.topics, fleet.workspaces()
-    await asyncio.to_thread(load.send, ground.kafka, topics.proposals, [_opened(codec)])
+    await asyncio.to_thread(load.send, testbed.kafka, topics.proposals, [_opened(codec)])
     seen: list[float] = []
     tasks = load.tasks(codec, answers, answers, "generator", mark="answer")
     for number, task in enumerate(tasks):
-        await asyncio.to_thread(load.send, ground.kafka, topics.tasks("generator"), [task])
+        await asyncio.to_thread(load.send, testbed.kafka, topics.tasks("generator"), [task])
         await _until(workspaces, number + 1)
         seen.append(time.monotonic())
     return seen

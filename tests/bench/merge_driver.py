@@ -8,8 +8,8 @@ from statistics import median
 from tempfile import TemporaryDirectory
 
 from tests.bench.figures import Figure, Wrong
-from tests.bench.ground import Ground
-from tests.support.git_repos import commit, git, repository
+from tests.bench.testbed import BenchTestbed
+from tests.support.samples.git_repos import commit, git, repository
 
 RUNS = 15
 FUNCTIONS = 75
@@ -17,9 +17,9 @@ FUNCTIONS = 75
 MERGED, OURS, THEIRS = "a.py", "return 10", "return 740"
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """CPU time and not elapsed time: it is the same on a busy machine."""
-    runs = ground.count(RUNS)
+    runs = testbed.count(RUNS)
     text = "".join(f"def f{number}():\n    return {number}0\n\n\n" for number in range(FUNCTIONS))
     with TemporaryDirectory(prefix="convoy-bench-") as name:
         repo = repository(Path(name) / "repo", {MERGED: text.encode()})

@@ -14,9 +14,9 @@ from typing import NamedTuple
 import psutil
 
 from tests.bench.figures import Figure, Wrong
-from tests.bench.ground import Ground, descendants_cpu
+from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.user import CONVOY, User
-from tests.support.git_repos import repository, tree_of
+from tests.support.samples.git_repos import repository, tree_of
 
 ROUNDS = 3
 SETTLE_SECONDS, IDLE_SECONDS = 15, 60
@@ -38,28 +38,28 @@ class Cost(NamedTuple):
     cpu: float
 
 
-def measure_start(ground: Ground) -> Iterator[Figure]:
+def measure_start(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure `convoy run` in a repository that has never had a fleet."""
-    programs = [CONVOY, ground.against] if ground.against else [CONVOY]
+    programs = [CONVOY, testbed.against] if testbed.against else [CONVOY]
     costs: list[list[Cost]] = [[] for _ in programs]
-    for number in range(ground.count(ROUNDS)):
+    for number in range(testbed.count(ROUNDS)):
         for side, program in enumerate(programs):
-            directory = ground.directory / f"{side}-{number}"
+            directory = testbed.directory / f"{side}-{number}"
             costs[side].append(_run(User(directory, ROLES, program), directory / "repository"))
-            ground.say(f"{program}: {costs[side][-1]}")
+            testbed.say(f"{program}: {costs[side][-1]}")
     ours = _median(costs[0])
-    name, (elapsed, cpu) = ("other version", _median(costs[1])) if ground.against else ("", (None, None))
+    name, (elapsed, cpu) = ("other version", _median(costs[1])) if testbed.against else ("", (None, None))
     how = f"from the command to its exit, with the fleet's start and stop; median of {len(costs[0])}"
     yield Figure("run without a fleet", ours.elapsed, "s", name, elapsed, how=how)
     yield Figure("run without a fleet, CPU", ours.cpu, "s", name, cpu)
 
 
-def measure_standing(ground: Ground) -> Iterator[Figure]:
+def measure_standing(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure small jobs on a standing fleet, and then that fleet while it is idle."""
-    user, seconds = User(ground.directory, ROLES), ground.count(IDLE_SECONDS, 2)
+    user, seconds = User(testbed.directory, ROLES), testbed.count(IDLE_SECONDS, 2)
     with user.fleet("scripted") as pid:
-        costs = [_run(user, ground.directory / f"job-{number}") for number in range(ground.count(ROUNDS))]
-        time.sleep(ground.count(SETTLE_SECONDS, 0))
+        costs = [_run(user, testbed.directory / f"job-{number}") for number in range(testbed.count(ROUNDS))]
+        time.sleep(testbed.count(SETTLE_SECONDS, 0))
         before = descendants_cpu()
         time.sleep(seconds)
         idle = (descendants_cpu() - before) * 60 / seconds

@@ -22,7 +22,7 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from tests.bench import baselines, load
 from tests.bench.figures import Figure, Wrong
 from tests.bench.fleet_parts import fleet_on, run_pool
-from tests.bench.ground import Ground, check_alive, children, cpu_seconds, run_until_terminated
+from tests.bench.testbed import BenchTestbed, check_alive, children, cpu_seconds, run_until_terminated
 
 TASKS = 20_000
 WARM_UP = 2_000
@@ -96,38 +96,40 @@ class Measured:
     """The CPU seconds of the three stages for each task."""
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure both sides in turns.
 
     Raises:
         Wrong: a task was lost, doubled, or overtook another one of its key.
     """
-    rounds = [(_side(ground, run_engine), _side(ground, run_loop)) for _ in range(ground.count(ROUNDS))]
+    rounds = [(_side(testbed, run_engine), _side(testbed, run_loop)) for _ in range(testbed.count(ROUNDS))]
     sides = list(zip(*rounds, strict=True))
-    how = f"{ground.count(TASKS, KEYS):,} tasks, {KEYS} keys, three stages; median of {len(rounds)}"
+    how = f"{testbed.count(TASKS, KEYS):,} tasks, {KEYS} keys, three stages; median of {len(rounds)}"
     ours, by_hand = (median(one.rate for one in side) for side in sides)
     yield Figure("pipeline", ours, "tasks/s", "plain loop", by_hand, how=how)
     ours, by_hand = (1e6 * median(one.cpu for one in side) for side in sides)
     yield Figure("pipeline, CPU", ours, "µs/task", "plain loop", by_hand)
 
 
-def _side(ground: Ground, runner: Callable[[Stage], None]) -> Measured:
+def _side(testbed: BenchTestbed, runner: Callable[[Stage], None]) -> Measured:
     """Start one side, see tasks come through, then take the time of all the others."""
-    count, warm_up = ground.count(TASKS, KEYS), ground.count(WARM_UP, KEYS)
+    count, warm_up = testbed.count(TASKS, KEYS), testbed.count(WARM_UP, KEYS)
     codec = Codec.create()
     first = load.tasks(codec, warm_up, KEYS, STAGES[0], mark="warm-up")
     second = load.tasks(codec, count, KEYS, STAGES[0], mark="task")
-    with ground.topics(*STAGES) as topics:
-        stages = [Stage(ground.kafka, ground.redis, topics, role, after) for role, after in pairwise(STAGES)]
+    with testbed.topics(*STAGES) as topics:
+        stages = [
+            Stage(testbed.kafka, testbed.redis, topics, role, after) for role, after in pairwise(STAGES)
+        ]
         with (
-            load.sink(ground.kafka, topics.tasks(STAGES[-1])) as sink,
+            load.sink(testbed.kafka, topics.tasks(STAGES[-1])) as sink,
             children(*((runner, [stage]) for stage in stages)) as processes,
         ):
             alive = partial(check_alive, processes)
-            load.send(ground.kafka, topics.tasks(STAGES[0]), first)
+            load.send(testbed.kafka, topics.tasks(STAGES[0]), first)
             values = sink.take(warm_up, alive)
             used = cpu_seconds(one.pid for one in processes)
-            began = load.send(ground.kafka, topics.tasks(STAGES[0]), second)
+            began = load.send(testbed.kafka, topics.tasks(STAGES[0]), second)
             values += sink.take(count, alive)
             elapsed = time.monotonic() - began
             after = cpu_seconds(one.pid for one in processes)

@@ -17,8 +17,8 @@ from codeconvoy.workers.runtime.store.partition_state import OFFSET, state_key
 from tests.bench.changes import content_at, path_of, workspace_of
 from tests.bench.figures import Wrong
 from tests.bench.fleet_parts import fleet_on
-from tests.bench.ground import Ground, check_alive, cpu_seconds
 from tests.bench.load import SEED
+from tests.bench.testbed import BenchTestbed, check_alive, cpu_seconds
 
 STILL_SECONDS = 60.0
 """Without a step forward, after which there is none to come."""
@@ -26,9 +26,9 @@ SAMPLE = 100
 PAUSE = 0.02
 
 
-def ends_of(ground: Ground, topics: Topics) -> Mapping[int, int]:
+def ends_of(testbed: BenchTestbed, topics: Topics) -> Mapping[int, int]:
     """The offset after the last one of each partition of the log of proposals."""
-    consumer = Consumer({"bootstrap.servers": ground.kafka, "group.id": "bench-ends", "log_level": 2})
+    consumer = Consumer({"bootstrap.servers": testbed.kafka, "group.id": "bench-ends", "log_level": 2})
     try:
         return {
             number: consumer.get_watermark_offsets(TopicPartition(topics.proposals, number), timeout=10.0)[1]
@@ -64,7 +64,7 @@ class Passed:
 
 
 def wait_projected(
-    ground: Ground, topics: Topics, name: str, ends: Mapping[int, int], process: BaseProcess
+    testbed: BenchTestbed, topics: Topics, name: str, ends: Mapping[int, int], process: BaseProcess
 ) -> Passed:
     """Wait until a fold is at these offsets. Its start and its first batch are not measured.
 
@@ -73,7 +73,7 @@ def wait_projected(
     """
     total, deadline = sum(ends.values()), time.monotonic() + STILL_SECONDS
     first = last = Passed(0, time.monotonic(), 0.0)
-    with Redis.from_url(ground.redis) as redis:
+    with Redis.from_url(testbed.redis) as redis:
         positions = Positions(redis, topics, name)
         while last.changes < total:
             time.sleep(PAUSE)
@@ -88,7 +88,7 @@ def wait_projected(
 
 
 def check_shown(
-    ground: Ground, topics: Topics, name: str, files: int, number_of: Callable[[int], int]
+    testbed: BenchTestbed, topics: Topics, name: str, files: int, number_of: Callable[[int], int]
 ) -> None:
     """See that files hold what their change of this number has left: some of them, drawn at random.
 
@@ -98,7 +98,7 @@ def check_shown(
     drawn = random.Random(SEED).sample(range(files), min(files, SAMPLE))
 
     async def read() -> Mapping[int, bytes | None]:
-        async with fleet_on(ground.kafka, ground.redis, topics) as fleet:
+        async with fleet_on(testbed.kafka, testbed.redis, topics) as fleet:
             workspaces = replace(fleet.workspaces(), fields=StoredFields(fleet.store(name)))
             found = {}
             for file in drawn:

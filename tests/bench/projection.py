@@ -19,8 +19,8 @@ from tests.bench import baselines, load
 from tests.bench.changes import Log
 from tests.bench.figures import Figure
 from tests.bench.fleet_parts import run_process
-from tests.bench.ground import Ground, children
 from tests.bench.projected import Passed, check_shown, ends_of, hash_of, wait_projected
+from tests.bench.testbed import BenchTestbed, children
 
 FILE_COUNT = 1_000
 CHANGES = 100
@@ -29,28 +29,28 @@ ROUNDS = 3
 LOOP = "loop"
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure both sides in turns.
 
     Raises:
         Wrong: the projection does not show each file's last change.
     """
-    each, rounds = ground.count(CHANGES, 5), ground.count(ROUNDS)
+    each, rounds = testbed.count(CHANGES, 5), testbed.count(ROUNDS)
     ours, by_hand = list[Passed](), list[Passed]()
-    with ground.topics() as topics:
+    with testbed.topics() as topics:
         log = Log(Codec.create())
-        load.send(ground.kafka, topics.proposals, (*log.begin(), *log.changes(FILE_COUNT, 0, each)))
-        ends = ends_of(ground, topics)
+        load.send(testbed.kafka, topics.proposals, (*log.begin(), *log.changes(FILE_COUNT, 0, each)))
+        ends = ends_of(testbed, topics)
         stem = f"{topics.prefix}:{state_name(LOOP)}"
-        loop = baselines.Projecting(ground.kafka, ground.redis, topics.proposals, topics.group(LOOP), stem)
+        loop = baselines.Projecting(testbed.kafka, testbed.redis, topics.proposals, topics.group(LOOP), stem)
         for _ in range(rounds):
             with children((baselines.project, [loop])) as [process]:
-                by_hand.append(wait_projected(ground, topics, LOOP, ends, process))
-            _erase(ground, topics, LOOP)
-            with children((run_process, (ground.kafka, ground.redis, topics, "projector"))) as [process]:
-                ours.append(wait_projected(ground, topics, WORKSPACES, ends, process))
-            check_shown(ground, topics, WORKSPACES, FILE_COUNT, lambda file: each - 1)
-            _erase(ground, topics, WORKSPACES)
+                by_hand.append(wait_projected(testbed, topics, LOOP, ends, process))
+            _erase(testbed, topics, LOOP)
+            with children((run_process, (testbed.kafka, testbed.redis, topics, "projector"))) as [process]:
+                ours.append(wait_projected(testbed, topics, WORKSPACES, ends, process))
+            check_shown(testbed, topics, WORKSPACES, FILE_COUNT, lambda file: each - 1)
+            _erase(testbed, topics, WORKSPACES)
     how = f"{FILE_COUNT:,} files with {each} changes each; median of {rounds}"
     rate, baseline = (median(one.changes / one.seconds for one in side) for side in (ours, by_hand))
     yield Figure("projection", rate, "changes/s", "plain loop", baseline, how=how)
@@ -58,14 +58,14 @@ def measure(ground: Ground) -> Iterator[Figure]:
     yield Figure("projection, CPU", cpu, "µs/change", "plain loop", baseline)
 
 
-def _erase(ground: Ground, topics: Topics, stem: str) -> None:
+def _erase(testbed: BenchTestbed, topics: Topics, stem: str) -> None:
     """Forget what was written, and how far the projector's groups had come: without their offsets it
     takes the log for new, and commits as it goes."""
-    admin = AdminClient({"bootstrap.servers": ground.kafka, "log_level": 2})
+    admin = AdminClient({"bootstrap.servers": testbed.kafka, "log_level": 2})
     if stem == WORKSPACES:
         groups = [topics.group(name) for name in (WORKSPACES, RESULTS, JOBS)]
         for deleted in admin.delete_consumer_groups(groups).values():
             deleted.result()
-    with Redis.from_url(ground.redis) as redis:
+    with Redis.from_url(testbed.redis) as redis:
         for number in range(topics.partitions):
             redis.unlink(hash_of(topics, stem, number))

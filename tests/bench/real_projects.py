@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 
 from tests.bench.figures import Wrong
 from tests.bench.user import COMMAND_SECONDS
-from tests.support.git_repos import git
+from tests.support.samples.git_repos import git
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,9 +15,9 @@ from redis import Redis
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS
 from tests.bench.figures import Figure, Wrong
-from tests.bench.ground import Ground, cpu_seconds, descendants_cpu
-from tests.support.fleets import CORE, FOLDS, SHARED, Fleet, until
-from tests.support.git_repos import repository, tree_of
+from tests.bench.testbed import BenchTestbed, cpu_seconds, descendants_cpu
+from tests.support.processes.fleets import CORE, FOLDS, SHARED, ProcessFleet, until
+from tests.support.samples.git_repos import repository, tree_of
 
 AGENTS_A_WORKER, SLOTS, SLEEP_SECONDS, AIM = 16, 8, 15, 0.9
 WORKERS = 4
@@ -45,10 +45,10 @@ class Run(NamedTuple):
     """A worker's growth for each running agent, with its sandbox."""
 
 
-def measure(ground: Ground) -> Iterator[Figure]:
+def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Compare several workers with one."""
-    agents = ground.count(AGENTS_A_WORKER, 2)
-    alone = _run(ground, agents, 1, DEFAULT_PARTITIONS)
+    agents = testbed.count(AGENTS_A_WORKER, 2)
+    alone = _run(testbed, agents, 1, DEFAULT_PARTITIONS)
     rate = 3_600 * agents / alone.seconds
     yield Figure(f"{agents} agents, 1 worker", rate, "an hour", how=f"{SLOTS} slots a worker")
     yield Figure("CPU for a task: all processes", alone.cpu / agents, "s")
@@ -56,8 +56,8 @@ def measure(ground: Ground) -> Iterator[Figure]:
     yield Figure("CPU for a task: Redis", 1_000 * alone.redis_cpu / agents, "ms")
     yield Figure("memory of an idle worker", alone.idle_megabytes, "MB")
     yield Figure("memory for a running agent", alone.agent_megabytes, "MB", how="with its sandbox")
-    workers = ground.count(WORKERS, 2)
-    run = _run(ground, workers * agents, workers, DEFAULT_PARTITIONS)
+    workers = testbed.count(WORKERS, 2)
+    run = _run(testbed, workers * agents, workers, DEFAULT_PARTITIONS)
     yield Figure(
         f"{workers * agents} agents, {workers} workers, {DEFAULT_PARTITIONS} partitions",
         3_600 * workers * agents / run.seconds,
@@ -71,12 +71,17 @@ def measure(ground: Ground) -> Iterator[Figure]:
 
 
 @contextmanager
-def _fleet(ground: Ground, workers: int, partitions: int) -> Iterator[Fleet]:
+def _fleet(testbed: BenchTestbed, workers: int, partitions: int) -> Iterator[ProcessFleet]:
     settings = {"CONVOY_PARTITIONS": str(partitions), "CONVOY_KAFKA_OPTIONS": "{}"}
     with (
-        ground.prefix() as prefix,
-        Fleet(
-            ground.kafka, ground.redis, prefix, ground.directory / prefix, roles=ROLES, environment=settings
+        testbed.prefix() as prefix,
+        ProcessFleet(
+            testbed.kafka,
+            testbed.redis,
+            prefix,
+            testbed.directory / prefix,
+            roles=ROLES,
+            environment=settings,
         ) as fleet,
     ):
         fleet.share(*FOLDS)
@@ -93,9 +98,9 @@ def _names(workers: int) -> list[str]:
     return [f"{ROLE}/{number}" for number in range(1, workers + 1)]
 
 
-def _run(ground: Ground, agents: int, workers: int, partitions: int) -> Run:
-    ground.say(f"{workers} workers, {partitions} partitions")
-    with _fleet(ground, workers, partitions) as fleet, Redis.from_url(ground.redis) as redis:
+def _run(testbed: BenchTestbed, agents: int, workers: int, partitions: int) -> Run:
+    testbed.say(f"{workers} workers, {partitions} partitions")
+    with _fleet(testbed, workers, partitions) as fleet, Redis.from_url(testbed.redis) as redis:
 
         def cpu_used() -> tuple[float, float, float]:
             server = redis.info("cpu")
@@ -105,7 +110,7 @@ def _run(ground: Ground, agents: int, workers: int, partitions: int) -> Run:
                 server["used_cpu_sys"] + server["used_cpu_user"],
             )
 
-        repo, sleep = repository(fleet.directory / "repo", {"README": b""}), ground.count(SLEEP_SECONDS)
+        repo, sleep = repository(fleet.directory / "repo", {"README": b""}), testbed.count(SLEEP_SECONDS)
         tasks = [{"role": ROLE, "goal": f"write {number}.txt {sleep}"} for number in range(agents)]
         pipeline: dict[str, list[str]] = {"generate": [], "review": [], "test": []}
         worker, before = psutil.Process(fleet[_names(1)[0]].pid), cpu_used()

@@ -10,9 +10,9 @@ from pathlib import Path
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up as is_running
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from tests.bench.figures import Wrong
-from tests.bench.ground import wait_for
-from tests.support.ports import CLOSED
-from tests.support.services import jar_cache
+from tests.bench.testbed import wait_for
+from tests.support.servers.ports import CLOSED
+from tests.support.servers.services import jar_cache
 
 CONVOY = Path(sys.executable).with_name("convoy")
 COMMAND_SECONDS, START_SECONDS = 1_800.0, 300.0

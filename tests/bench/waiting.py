@@ -16,10 +16,10 @@ from statistics import median
 from typing import NamedTuple
 
 from tests.bench.figures import Figure, Wrong
-from tests.bench.ground import Ground
 from tests.bench.real_projects import PROJECTS, Project
+from tests.bench.testbed import BenchTestbed
 from tests.bench.user import COMMAND_SECONDS, CONVOY, User
-from tests.support.git_repos import git, repository
+from tests.support.samples.git_repos import git, repository
 
 GOALS, FILES, SLEEP_SECONDS, CHECK_SECONDS, PROJECT_SLEEP_SECONDS, ROUNDS = 3, 500, 20, 5, 30, 3
 EXTRA_SECONDS, COMMAND_AIM = 2.0, 1.0
@@ -52,16 +52,16 @@ class Wait(NamedTuple):
     branch: float
 
 
-def measure_second_job(ground: Ground) -> Iterator[Figure]:
+def measure_second_job(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure a job on the fleet that the first one has left lingering, and then commands about it."""
-    project, repo = _generated(ground, ground.directory / "shop")
-    seconds, user = ground.count(SLEEP_SECONDS, 0), User(ground.directory / "user", ROLES)
+    project, repo = _generated(testbed, testbed.directory / "shop")
+    seconds, user = testbed.count(SLEEP_SECONDS, 0), User(testbed.directory / "user", ROLES)
     script = _job(repo, project, "script", seconds, _with_worktrees)
     with user.lingering(repo):
         _job(repo, project, "first", 0, partial(_with_convoy, user))
         ours = _job(repo, project, "second", seconds, partial(_with_convoy, user))
         commands = {
-            command[0]: median(_time(user, repo, command) for _ in range(ground.count(ROUNDS)))
+            command[0]: median(_time(user, repo, command) for _ in range(testbed.count(ROUNDS)))
             for command in (("jobs",), ("why", "second-0.txt:1"), ("tasks",))
         }
     how = f"{GOALS} goals of {seconds} s, check `{project.check}`"
@@ -72,32 +72,32 @@ def measure_second_job(ground: Ground) -> Iterator[Figure]:
         yield Figure(f"convoy {name}", took, "s", "aim", COMMAND_AIM, 1.0, at_most=True)
 
 
-def measure_no_fleet(ground: Ground) -> Iterator[Figure]:
+def measure_no_fleet(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure the first job of a repository, and a later one after the fleet has stopped."""
     waits = []
-    for side, program in enumerate([CONVOY, ground.against] if ground.against else [CONVOY]):
-        project, repo = _generated(ground, ground.directory / f"shop-{side}")
-        user = User(ground.directory / f"user-{side}", ROLES, program)
+    for side, program in enumerate([CONVOY, testbed.against] if testbed.against else [CONVOY]):
+        project, repo = _generated(testbed, testbed.directory / f"shop-{side}")
+        user = User(testbed.directory / f"user-{side}", ROLES, program)
         for name in ("first", "later"):
             with user.lingering(repo):
                 waits.append(_job(repo, project, name, 0, partial(_with_convoy, user)).first_agent)
-            ground.say(f"{program}, {name} job: {waits[-1]:.1f} s")
+            testbed.say(f"{program}, {name} job: {waits[-1]:.1f} s")
     for number, name in enumerate(("new repository", "later job")):
-        baseline = ("other version", waits[number + 2], 0.5) if ground.against else ()
+        baseline = ("other version", waits[number + 2], 0.5) if testbed.against else ()
         how = f"check `{project.check}`"
         yield Figure(f"no fleet, {name}: first agent", waits[number], "s", *baseline, at_most=True, how=how)
 
 
-def measure_project(name: str, ground: Ground) -> Iterator[Figure]:
+def measure_project(name: str, testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure two jobs on a real project. The smallest scale uses a generated one, and needs no registry."""
-    repo, seconds = ground.directory / name, ground.count(PROJECT_SLEEP_SECONDS, 0)
-    project = PROJECTS[name] if ground.scale else _generated(ground, repo)[0]
-    if ground.scale:
+    repo, seconds = testbed.directory / name, testbed.count(PROJECT_SLEEP_SECONDS, 0)
+    project = PROJECTS[name] if testbed.scale else _generated(testbed, repo)[0]
+    if testbed.scale:
         project.fetch(repo)
     scripts = [
         _job(repo, project, f"script{n}", sleep, _with_worktrees) for n, sleep in enumerate((0, seconds))
     ]
-    user = User(ground.directory / "user", ROLES)
+    user = User(testbed.directory / "user", ROLES)
     with user.lingering(repo):
         first = _job(repo, project, "first", 0, partial(_with_convoy, user))
         second = _job(repo, project, "second", seconds, partial(_with_convoy, user))
@@ -107,11 +107,11 @@ def measure_project(name: str, ground: Ground) -> Iterator[Figure]:
     yield Figure(f"{name}: branch", second.branch, "s", "script", scripts[1].branch, 1.0, True, how)
 
 
-def _generated(ground: Ground, path: Path) -> tuple[Project, Path]:
+def _generated(testbed: BenchTestbed, path: Path) -> tuple[Project, Path]:
     lines = "".join(f"{number}\n" for number in range(40)).encode()
-    repo = repository(path, {f"f{number}.txt": lines for number in range(ground.count(FILES))})
+    repo = repository(path, {f"f{number}.txt": lines for number in range(testbed.count(FILES))})
     return Project(
-        "generated", "", "", f"cat *.txt > /dev/null; sleep {ground.count(CHECK_SECONDS, 0)}"
+        "generated", "", "", f"cat *.txt > /dev/null; sleep {testbed.count(CHECK_SECONDS, 0)}"
     ), repo
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
-from tests.contract.worlds import World
+from tests.contract.bus_world import BusWorld
 from tests.support.extended import sampled
 from tests.support.fakes.bus import MemoryBus
 
@@ -19,11 +19,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 @pytest.fixture(params=sampled(["memory", "kafka", "kafka-848"], 2))
-def world(request: pytest.FixtureRequest, prefix: str) -> World:
+def world(request: pytest.FixtureRequest, prefix: str) -> BusWorld:
     if request.param == "memory":
         first = MemoryBus()
-        return World(first.another, prefix)
+        return BusWorld(first.another, prefix)
     settings = {"bootstrap.servers": request.getfixturevalue("kafka")}
     if request.param == "kafka-848":
         settings["group.protocol"] = "consumer"
-    return World(lambda: KafkaBus(settings), prefix)
+    return BusWorld(lambda: KafkaBus(settings), prefix)

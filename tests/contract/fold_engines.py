@@ -18,8 +18,8 @@ from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore, RedisStore, StateStore
 from codeconvoy.workers.runtime.store.reads import ReadFields
+from tests.contract.bus_world import PARTITIONS, BusWorld, context_on, read_all
 from tests.contract.pool_engines import NO_HEADERS, until
-from tests.contract.worlds import PARTITIONS, World, context_on, read_all
 
 LIMITS = FoldLimits(poll_seconds=0.05, tick_seconds=0.2, skip_check_seconds=0.2, resend_seconds=0)
 
@@ -88,7 +88,7 @@ class Observing:
 class Place:
     """A topic that is counted, where the counts are said, and the store."""
 
-    world: World
+    world: BusWorld
     bus: Bus
     reader: Reader
     counting: Counting
@@ -171,7 +171,7 @@ class Place:
 
 
 @asynccontextmanager
-async def place_in(world: World, request: pytest.FixtureRequest) -> AsyncIterator[Place]:
+async def place_in(world: BusWorld, request: pytest.FixtureRequest) -> AsyncIterator[Place]:
     bus = world.another()
     names = [world.name(kind) for kind in ("source", "target", "letters")]
     await bus.create_topics({name: {} for name in names}, PARTITIONS)

@@ -20,7 +20,7 @@ from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.leases import Leases
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from codeconvoy.workers.runtime.engine.sharing import Loads
-from tests.contract.worlds import PARTITIONS, SECONDS, World, context_on, read_all
+from tests.contract.bus_world import PARTITIONS, SECONDS, BusWorld, context_on, read_all
 from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
 
 CODEC = Codec.create()
@@ -118,7 +118,7 @@ def hide(text: str) -> str:
 class Place:
     """Topics of one test, and engines on them."""
 
-    world: World
+    world: BusWorld
     bus: Bus
     source: str
     target: str
@@ -219,7 +219,7 @@ async def until_true(condition: Callable[[], bool]) -> None:
 
 
 @asynccontextmanager
-async def place_in(world: World) -> AsyncIterator[Place]:
+async def place_in(world: BusWorld) -> AsyncIterator[Place]:
     bus = world.another()
     source, target, letters = (world.name(kind) for kind in ("source", "target", "letters"))
     place = Place(world, bus, source, target, letters, bus.reader())

@@ -16,12 +16,12 @@ from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, MAX_LETTER_BYTES, 
 from codeconvoy.workers.runtime.bus.kafka import reader as reader_module
 from codeconvoy.workers.runtime.bus.limits import MAX_METADATA
 from codeconvoy.workers.runtime.bus.protocol import Committed, Consumer, Outgoing, Record, TopicPartition
+from tests.contract.bus_world import PARTITIONS, SECONDS, BusWorld, bus_with_topic, read_all, run
 from tests.contract.pool_engines import until_true
-from tests.contract.worlds import PARTITIONS, SECONDS, World, bus_with_topic, read_all, run
-from tests.support.group_members import Listener, Member, exactly, joined, outs, values
+from tests.support.worlds.group_members import Listener, Member, exactly, joined, outs, values
 
 
-def test_each_key_keeps_its_order_and_its_partition(world: World) -> None:
+def test_each_key_keeps_its_order_and_its_partition(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             producer = bus.producer(world.name("p"))
@@ -42,7 +42,7 @@ def test_each_key_keeps_its_order_and_its_partition(world: World) -> None:
     run(test())
 
 
-def test_what_was_written_is_below_the_end_at_once_and_there_once(world: World) -> None:
+def test_what_was_written_is_below_the_end_at_once_and_there_once(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             producer, reader, at = bus.producer("a"), bus.reader(), TopicPartition(topic, 1)
@@ -62,7 +62,7 @@ def test_what_was_written_is_below_the_end_at_once_and_there_once(world: World) 
     run(test())
 
 
-def test_what_can_not_be_written_is_reported_and_holds_nothing_else(world: World) -> None:
+def test_what_can_not_be_written_is_reported_and_holds_nothing_else(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world, **{"max.message.bytes": "2000"}) as (bus, topic):
             producer, at = bus.producer("a"), TopicPartition(topic, 0)
@@ -81,7 +81,7 @@ def test_what_can_not_be_written_is_reported_and_holds_nothing_else(world: World
     run(test())
 
 
-def test_headers_key_and_value_come_back_as_they_were(world: World) -> None:
+def test_headers_key_and_value_come_back_as_they_were(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             producer = bus.producer(world.name("p"))
@@ -101,7 +101,7 @@ def test_headers_key_and_value_come_back_as_they_were(world: World) -> None:
     run(test())
 
 
-def test_oversize_is_refused_before_anything_is_sent(world: World) -> None:
+def test_oversize_is_refused_before_anything_is_sent(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world, **{"max.message.bytes": str(MAX_LETTER_BYTES)}) as (bus, topic):
             producer, at = bus.producer(world.name("p")), TopicPartition(topic, 0)
@@ -118,7 +118,7 @@ def test_oversize_is_refused_before_anything_is_sent(world: World) -> None:
     run(test())
 
 
-def test_offsets_of_a_partition_that_was_taken_away_are_refused(world: World) -> None:
+def test_offsets_of_a_partition_that_was_taken_away_are_refused(world: BusWorld) -> None:
     """The broker would take them from any member of the group, whatever is assigned to it."""
 
     async def test() -> None:
@@ -140,7 +140,7 @@ def test_offsets_of_a_partition_that_was_taken_away_are_refused(world: World) ->
     run(test())
 
 
-def test_committed_offsets_come_back_with_their_metadata(world: World) -> None:
+def test_committed_offsets_come_back_with_their_metadata(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             group, at = world.name("g"), TopicPartition(topic, 0)
@@ -167,7 +167,7 @@ def test_committed_offsets_come_back_with_their_metadata(world: World) -> None:
     run(test())
 
 
-def test_what_was_not_committed_is_delivered_again(world: World) -> None:
+def test_what_was_not_committed_is_delivered_again(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             group, at = world.name("g"), TopicPartition(topic, 0)
@@ -184,7 +184,7 @@ def test_what_was_not_committed_is_delivered_again(world: World) -> None:
     run(test())
 
 
-def test_rebalance_tells_each_member_in_order_and_hands_over(world: World) -> None:
+def test_rebalance_tells_each_member_in_order_and_hands_over(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             group = world.name("g")
@@ -204,7 +204,7 @@ def test_rebalance_tells_each_member_in_order_and_hands_over(world: World) -> No
 
 
 @pytest.mark.parametrize("leaving", ["closing", "rebalancing"])
-def test_a_revoked_member_can_still_commit(world: World, leaving: str) -> None:
+def test_a_revoked_member_can_still_commit(world: BusWorld, leaving: str) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             group = world.name("g")
@@ -233,7 +233,7 @@ def test_a_revoked_member_can_still_commit(world: World, leaving: str) -> None:
 
 
 @pytest.mark.parametrize("world", ["kafka"], indirect=True)
-def test_positions_and_readers_pass_transactions_of_other_programs(world: World, kafka: str) -> None:
+def test_positions_and_readers_pass_transactions_of_other_programs(world: BusWorld, kafka: str) -> None:
     """Their markers take offsets, and what they have aborted is on the log."""
 
     async def test() -> None:
@@ -270,7 +270,7 @@ def test_positions_and_readers_pass_transactions_of_other_programs(world: World,
     run(test())
 
 
-def test_a_reader_jumps_and_reports_what_is_not_there(world: World) -> None:
+def test_a_reader_jumps_and_reports_what_is_not_there(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             reader, producer = bus.reader(), bus.producer(world.name("p"))
@@ -289,7 +289,7 @@ def test_a_reader_jumps_and_reports_what_is_not_there(world: World) -> None:
 
 
 def test_a_reader_that_was_idle_goes_on_where_it_stopped(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: BusWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(reader_module, "_IDLE_SECONDS", 0.0)
 
@@ -304,7 +304,7 @@ def test_a_reader_that_was_idle_goes_on_where_it_stopped(
     run(test())
 
 
-def test_a_reader_waits_for_what_comes(world: World) -> None:
+def test_a_reader_waits_for_what_comes(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             reader, producer = bus.reader(), bus.producer(world.name("p"))
@@ -317,7 +317,7 @@ def test_a_reader_waits_for_what_comes(world: World) -> None:
     run(test())
 
 
-def test_seek_goes_back_and_forth(world: World) -> None:
+def test_seek_goes_back_and_forth(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             at, producer = TopicPartition(topic, 0), bus.producer(world.name("p"))
@@ -336,7 +336,7 @@ def test_seek_goes_back_and_forth(world: World) -> None:
     run(test())
 
 
-def test_assigned_chooses_where_to_start(world: World) -> None:
+def test_assigned_chooses_where_to_start(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             at, producer = TopicPartition(topic, 0), bus.producer(world.name("p"))
@@ -347,7 +347,7 @@ def test_assigned_chooses_where_to_start(world: World) -> None:
     run(test())
 
 
-def test_a_start_that_is_not_on_the_log_is_an_error(world: World) -> None:
+def test_a_start_that_is_not_on_the_log_is_an_error(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             listener = Listener(start={TopicPartition(topic, 0): 77})
@@ -360,7 +360,7 @@ def test_a_start_that_is_not_on_the_log_is_an_error(world: World) -> None:
     run(test())
 
 
-def test_a_paused_partition_rests(world: World) -> None:
+def test_a_paused_partition_rests(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             producer = bus.producer(world.name("p"))
@@ -375,7 +375,7 @@ def test_a_paused_partition_rests(world: World) -> None:
     run(test())
 
 
-def test_a_paused_partition_that_was_taken_away_and_comes_back_is_read(world: World) -> None:
+def test_a_paused_partition_that_was_taken_away_and_comes_back_is_read(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             group, mine, theirs = world.name("g"), Listener(), Listener()
@@ -397,7 +397,7 @@ def test_a_paused_partition_that_was_taken_away_and_comes_back_is_read(world: Wo
     run(test())
 
 
-def test_a_cancelled_poll_loses_nothing(world: World) -> None:
+def test_a_cancelled_poll_loses_nothing(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             producer = bus.producer(world.name("p"))
@@ -417,7 +417,7 @@ def test_a_cancelled_poll_loses_nothing(world: World) -> None:
     run(test())
 
 
-def test_a_cancelled_poll_leaves_the_rebalance_to_the_next(world: World) -> None:
+def test_a_cancelled_poll_leaves_the_rebalance_to_the_next(world: BusWorld) -> None:
     class Slow(Listener):
         def __init__(self) -> None:
             super().__init__()
@@ -447,7 +447,7 @@ def test_a_cancelled_poll_leaves_the_rebalance_to_the_next(world: World) -> None
     run(test())
 
 
-def test_poll_takes_at_most_what_is_asked(world: World) -> None:
+def test_poll_takes_at_most_what_is_asked(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             producer = bus.producer(world.name("p"))
@@ -462,7 +462,7 @@ def test_poll_takes_at_most_what_is_asked(world: World) -> None:
     run(test())
 
 
-def test_an_error_of_the_listener_reaches_the_caller(world: World) -> None:
+def test_an_error_of_the_listener_reaches_the_caller(world: BusWorld) -> None:
     class Broken(Listener):
         async def assigned(
             self, committed: Mapping[TopicPartition, Committed | None]
@@ -481,7 +481,7 @@ def test_an_error_of_the_listener_reaches_the_caller(world: World) -> None:
     run(test())
 
 
-def test_topics_are_created_once_and_counted(world: World) -> None:
+def test_topics_are_created_once_and_counted(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             other = world.name("topic")
@@ -506,7 +506,7 @@ async def _read(read: Callable[..., Awaitable[Sequence[Record]]], at: TopicParti
     return await read(at, 0, 10, SECONDS)
 
 
-def test_a_closed_client_is_let_go(world: World) -> None:
+def test_a_closed_client_is_let_go(world: BusWorld) -> None:
     """A Kafka client keeps thread-local storage until it is freed, and a process has little of that."""
 
     async def go() -> None:
@@ -527,7 +527,7 @@ def test_a_closed_client_is_let_go(world: World) -> None:
     run(go())
 
 
-def test_a_reader_goes_on_to_another_topic_at_once(world: World) -> None:
+def test_a_reader_goes_on_to_another_topic_at_once(world: BusWorld) -> None:
     """librdkafka alone looks once a second for the leaders of new topics: every other read would be empty."""
 
     async def go() -> None:
@@ -543,7 +543,7 @@ def test_a_reader_goes_on_to_another_topic_at_once(world: World) -> None:
     run(go())
 
 
-def test_lag_is_what_is_left_to_read(world: World) -> None:
+def test_lag_is_what_is_left_to_read(world: BusWorld) -> None:
     async def go() -> None:
         async with bus_with_topic(world) as (bus, topic):
             producer = bus.producer(world.name("producer"))

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
 from codeconvoy.orchestrator.hosting.local.services import LocalRedis
 from codeconvoy.workers.runtime.projection.change_feed import MAX_FIELDS, ChangeFeed, ChangeWaiters
-from tests.contract.worlds import run
+from tests.contract.bus_world import run
 from tests.support.waits import WAIT_SECONDS
 
 

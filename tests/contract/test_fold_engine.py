@@ -14,9 +14,9 @@ from codeconvoy.workers.runtime.engine import fold_states
 from codeconvoy.workers.runtime.engine.fold_partition import LAST
 from codeconvoy.workers.runtime.engine.start_offsets import watermarks
 from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET, StateStore, Write
+from tests.contract.bus_world import PARTITIONS, BusWorld, run
 from tests.contract.fold_engines import LIMITS, Counting, Observing, place_in
 from tests.contract.pool_engines import until, until_true
-from tests.contract.worlds import PARTITIONS, World, run
 
 pytestmark = pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True)
 
@@ -88,7 +88,7 @@ class Died(Exception):
 
 @pytest.mark.parametrize("step", ["before the state", "after the state"])
 def test_after_a_crash_only_outputs_whose_state_was_not_stored_are_repeated(
-    world: World, step: str, request: pytest.FixtureRequest
+    world: BusWorld, step: str, request: pytest.FixtureRequest
 ) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
@@ -118,7 +118,7 @@ def test_after_a_crash_only_outputs_whose_state_was_not_stored_are_repeated(
 
 
 def test_a_wait_that_is_over_is_told_with_what_began_it_and_each_one_once(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     """Not at the next tick: a partition that is never idle has none."""
 
@@ -135,7 +135,7 @@ def test_a_wait_that_is_over_is_told_with_what_began_it_and_each_one_once(
     run(go())
 
 
-def test_a_wait_whose_fact_was_lost_is_told_again(world: World, request: pytest.FixtureRequest) -> None:
+def test_a_wait_whose_fact_was_lost_is_told_again(world: BusWorld, request: pytest.FixtureRequest) -> None:
     """Nobody else would end it."""
 
     async def go() -> None:
@@ -150,7 +150,7 @@ def test_a_wait_whose_fact_was_lost_is_told_again(world: World, request: pytest.
 
 @pytest.mark.parametrize("what", ["lost", "older", "somebody else's", "torn"])
 def test_a_state_that_is_not_its_own_is_noticed_before_anything_is_said(
-    world: World, what: str, request: pytest.FixtureRequest
+    world: BusWorld, what: str, request: pytest.FixtureRequest
 ) -> None:
     """A verdict from a lost or foreign state would be for good."""
 
@@ -183,7 +183,7 @@ def test_a_state_that_is_not_its_own_is_noticed_before_anything_is_said(
     run(go())
 
 
-def test_a_lost_store_is_rebuilt_in_silence(world: World, request: pytest.FixtureRequest) -> None:
+def test_a_lost_store_is_rebuilt_in_silence(world: BusWorld, request: pytest.FixtureRequest) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
             await place.send(*(f"k{n % 7}/{n}" for n in range(50)))
@@ -201,7 +201,7 @@ def test_a_lost_store_is_rebuilt_in_silence(world: World, request: pytest.Fixtur
 
 @pytest.mark.parametrize("committed", [0, 2])
 def test_a_rebuilt_state_is_live_only_at_the_end_of_the_log(
-    world: World, committed: int, request: pytest.FixtureRequest
+    world: BusWorld, committed: int, request: pytest.FixtureRequest
 ) -> None:
     """Readers have seen states beyond the last commit. An older one would lack jobs that they know."""
 
@@ -223,7 +223,7 @@ def test_a_rebuilt_state_is_live_only_at_the_end_of_the_log(
 
 @pytest.mark.parametrize("failed_looks", [0, 2])
 def test_a_rebuilt_state_is_not_live_at_a_record_that_was_skipped_long_ago(
-    world: World, failed_looks: int, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+    world: BusWorld, failed_looks: int, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The group has no offset, as after a week without a fleet."""
     read, outages = SkipMarks.read, [Unavailable("Kafka", "it does not answer", "Wait")] * failed_looks
@@ -250,7 +250,7 @@ def test_a_rebuilt_state_is_not_live_at_a_record_that_was_skipped_long_ago(
 
 
 def test_readers_do_not_wait_for_records_behind_one_that_stops_the_partition(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
@@ -262,7 +262,7 @@ def test_readers_do_not_wait_for_records_behind_one_that_stops_the_partition(
 
 
 def test_readers_do_not_wait_for_records_that_the_broker_loses_during_a_rebuild(
-    world: World, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+    world: BusWorld, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
@@ -286,7 +286,7 @@ def test_readers_do_not_wait_for_records_that_the_broker_loses_during_a_rebuild(
 
 
 def test_a_state_of_records_that_the_broker_has_lost_is_folded_anew(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     """Its offset is on no log: the partition would never be read again."""
 
@@ -307,7 +307,7 @@ def test_a_state_of_records_that_the_broker_has_lost_is_folded_anew(
 
 
 def test_a_state_is_folded_anew_if_its_last_record_was_replaced(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     """The broker has lost it, and as many new ones have come since: the end of the log shows nothing."""
 
@@ -329,7 +329,7 @@ def test_a_state_is_folded_anew_if_its_last_record_was_replaced(
 
 
 def test_what_changed_is_told_once_it_is_stored_and_never_while_it_is_rebuilt(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
@@ -353,7 +353,7 @@ def test_what_changed_is_told_once_it_is_stored_and_never_while_it_is_rebuilt(
 
 
 def test_an_observer_is_shown_what_waits_when_a_partition_is_assigned(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     """It would not know of states to which nothing happens. They come some at a time."""
 
@@ -374,7 +374,7 @@ def test_an_observer_is_shown_what_waits_when_a_partition_is_assigned(
 
 
 def test_nothing_is_said_by_one_whose_store_is_lost_while_idle(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     """Nobody else would notice, and readers would wait for ever."""
 
@@ -391,7 +391,7 @@ def test_nothing_is_said_by_one_whose_store_is_lost_while_idle(
 
 
 def test_garbage_is_passed_and_an_unknown_schema_stops_until_it_is_skipped(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
@@ -414,7 +414,7 @@ def test_garbage_is_passed_and_an_unknown_schema_stops_until_it_is_skipped(
 
 
 def test_outputs_of_the_last_minute_are_written_again_after_a_restart_or_a_lost_connection(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     """A broker that was killed may have lost them."""
 

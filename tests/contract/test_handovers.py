@@ -15,8 +15,8 @@ from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED
 from codeconvoy.workers.runtime.engine.leases import Lease
+from tests.contract.bus_world import PARTITIONS, BusWorld, run
 from tests.contract.pool_engines import LIMITS, Place, Work, place_in, until, until_true
-from tests.contract.worlds import PARTITIONS, World, run
 from tests.support.fakes.engine_stores import MemoryLeases
 
 QUICK = replace(LIMITS, slots=PARTITIONS, renew_seconds=0.02, grace_seconds=0.0, lease_seconds=1_000)
@@ -50,7 +50,7 @@ class WatchedLeases(MemoryLeases):
 
 
 @asynccontextmanager
-async def leasing(world: World) -> AsyncIterator[tuple[Place, WatchedLeases]]:
+async def leasing(world: BusWorld) -> AsyncIterator[tuple[Place, WatchedLeases]]:
     async with place_in(world) as place:
         place.leases = leases = WatchedLeases()
         yield place, leases
@@ -67,7 +67,7 @@ async def until_on_log(place: Place, *values: str) -> list[str]:
     return landed
 
 
-def test_an_engine_that_joins_stops_no_task_and_takes_waiting_ones(world: World) -> None:
+def test_an_engine_that_joins_stops_no_task_and_takes_waiting_ones(world: BusWorld) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):
             for number in range(PARTITIONS):
@@ -93,7 +93,7 @@ def test_an_engine_that_joins_stops_no_task_and_takes_waiting_ones(world: World)
     run(go())
 
 
-def test_an_engine_that_stops_leaves_waiting_tasks_to_others_and_finishes_its_own(world: World) -> None:
+def test_an_engine_that_stops_leaves_waiting_tasks_to_others_and_finishes_its_own(world: BusWorld) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):
             await place.send("a/gate-0", "b/1", "a/2")
@@ -117,7 +117,9 @@ def test_an_engine_that_stops_leaves_waiting_tasks_to_others_and_finishes_its_ow
 
 @in_memory
 @pytest.mark.parametrize("is_hurried", [False, True])
-def test_after_the_grace_period_a_task_moves_once_it_has_cleaned_up(world: World, is_hurried: bool) -> None:
+def test_after_the_grace_period_a_task_moves_once_it_has_cleaned_up(
+    world: BusWorld, is_hurried: bool
+) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):
             await place.send("a/ends-1")
@@ -141,7 +143,7 @@ def test_after_the_grace_period_a_task_moves_once_it_has_cleaned_up(world: World
 
 
 @in_memory
-def test_a_failure_to_leave_the_group_does_not_end_the_grace_period(world: World, caplog) -> None:
+def test_a_failure_to_leave_the_group_does_not_end_the_grace_period(world: BusWorld, caplog) -> None:
     async def go() -> None:
         async with leasing(world) as (place, _):
             await place.send("a/gate-0")
@@ -165,7 +167,7 @@ def test_a_failure_to_leave_the_group_does_not_end_the_grace_period(world: World
 
 
 @in_memory
-def test_a_lease_outlasts_the_loss_of_its_store(world: World) -> None:
+def test_a_lease_outlasts_the_loss_of_its_store(world: BusWorld) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):
             await place.send("a/gate-0")
@@ -186,7 +188,7 @@ def test_a_lease_outlasts_the_loss_of_its_store(world: World) -> None:
 
 
 @in_memory
-def test_the_lease_of_a_dead_engine_expires(world: World) -> None:
+def test_the_lease_of_a_dead_engine_expires(world: BusWorld) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):
             await leases.claim(0, "dead", ["a"])
@@ -199,7 +201,7 @@ def test_the_lease_of_a_dead_engine_expires(world: World) -> None:
 
 
 @in_memory
-def test_a_task_that_was_handed_over_goes_before_those_that_wait(world: World) -> None:
+def test_a_task_that_was_handed_over_goes_before_those_that_wait(world: BusWorld) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):
             await leases.claim(0, "earlier", ["a"])
@@ -216,7 +218,7 @@ def test_a_task_that_was_handed_over_goes_before_those_that_wait(world: World) -
 
 
 @in_memory
-def test_a_task_whose_lease_has_expired_is_stopped(world: World) -> None:
+def test_a_task_whose_lease_has_expired_is_stopped(world: BusWorld) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):
             await place.send("a/gate-0")
@@ -233,7 +235,7 @@ def test_a_task_whose_lease_has_expired_is_stopped(world: World) -> None:
 
 
 @in_memory
-def test_without_a_lease_a_task_ends_with_its_assignment(world: World) -> None:
+def test_without_a_lease_a_task_ends_with_its_assignment(world: BusWorld) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):
             await place.send("a/gate-0")
@@ -248,7 +250,7 @@ def test_without_a_lease_a_task_ends_with_its_assignment(world: World) -> None:
 @in_memory
 @pytest.mark.parametrize("is_taken", [False, True])
 def test_a_task_of_a_lost_partition_goes_on_unless_another_engine_has_that(
-    world: World, is_taken: bool
+    world: BusWorld, is_taken: bool
 ) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):

@@ -17,9 +17,9 @@ from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, MapStore, Re
 from codeconvoy.workers.agents.model.repo_map.outline import Outline
 from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, show
 from codeconvoy.workers.runtime.projection.protocol import Jobs, SeenFile
-from tests.contract.worlds import run
+from tests.contract.bus_world import run
 from tests.support.fakes.workspaces import MemoryWorkspaces
-from tests.support.task_world import TaskWorld, a_task
+from tests.support.worlds.task_world import TaskWorld, a_task
 
 FILES = {
     "a.py": b"from b import used\nused()\n",
@@ -42,7 +42,7 @@ class MemoryMaps:
         self.kept[task.task_id, task.round, whole.tokens] = whole
 
 
-class World(TaskWorld):
+class MappedWorkspace(TaskWorld):
     """A workspace whose files a job has imported, and which counts the contents that are read."""
 
     def __init__(self, maps: MapStore, *absent: str) -> None:
@@ -59,7 +59,7 @@ class World(TaskWorld):
 
 
 class Counting(MemoryWorkspaces):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: MappedWorkspace) -> None:
         vars(self).update(vars(world.log))
         self.world = world
 
@@ -103,7 +103,7 @@ def text(whole: RepoMap) -> str:
 def test_a_map_is_of_the_newest_snapshot(store: Opened) -> None:
     async def go() -> None:
         async with store() as maps:
-            world = World(maps, "new.py")
+            world = MappedWorkspace(maps, "new.py")
             whole = await world.mapper().of(task(), ())
             assert text(whole) == (
                 "b.py\ndef used(n: int) -> int: ...\ndef also(): ...\n"
@@ -121,7 +121,7 @@ def test_a_map_is_of_the_newest_snapshot(store: Opened) -> None:
 
 def test_a_content_is_looked_into_once_in_a_process() -> None:
     async def go() -> None:
-        world = World(MemoryMaps())
+        world = MappedWorkspace(MemoryMaps())
         mapper = world.mapper()
         await asyncio.gather(*(mapper.of(task(path), ()) for path in FILES))
         assert sorted(world.read) == ["a.py", "b.py", "deep/down/c.py"]
@@ -138,7 +138,7 @@ def test_a_content_is_looked_into_once_in_a_process() -> None:
 def test_a_task_that_comes_again_has_the_same_map_and_its_next_round_a_new_one(store: Opened) -> None:
     async def go() -> None:
         async with store() as maps:
-            world = World(maps)
+            world = MappedWorkspace(maps)
             first = await world.mapper().of(task(), ("b.py",))
             world.propose({"b.py": b"def used(): pass\n"}, "one")
             world.read.clear()
@@ -155,7 +155,7 @@ def test_of_a_large_workspace_the_nearest_files_are_looked_at(monkeypatch: pytes
     monkeypatch.setattr(module, "AT_ONCE", 1)
 
     async def go() -> None:
-        world = World(MemoryMaps())
+        world = MappedWorkspace(MemoryMaps())
         whole = await world.mapper().of(task("deep/down/c.py"), ())
         assert sorted(world.read) == ["a.py", "b.py", "deep/down/c.py"]
         shown = show(whole, 10_000, ())
@@ -168,7 +168,7 @@ def test_the_import_is_waited_for(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def go() -> None:
-        world = World(MemoryMaps())
+        world = MappedWorkspace(MemoryMaps())
         known, world.known = world.known, None
         waiting = asyncio.create_task(world.mapper().of(task(), ()))
         await asyncio.sleep(0)

@@ -10,8 +10,8 @@ from codeconvoy.schemas.errors import Refused, Unavailable
 from codeconvoy.workers.runtime.bus.dead_letter import skip_mark
 from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import At, Attempt
+from tests.contract.bus_world import BusWorld, run
 from tests.contract.pool_engines import LIMITS, place_in, until, until_true
-from tests.contract.worlds import World, run
 from tests.support.fakes.engine_stores import MemoryAttempts
 
 pytestmark = pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True)
@@ -20,7 +20,7 @@ BAD = b"bad"
 AWAY = Unavailable("broker", "no answer in time", "Wait")
 
 
-def test_a_key_keeps_its_order_while_others_go_on(world: World) -> None:
+def test_a_key_keeps_its_order_while_others_go_on(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:
             await place.send("a/gate-1", "a/2", "b/1", "a/3", "b/2", "c/1")
@@ -35,7 +35,7 @@ def test_a_key_keeps_its_order_while_others_go_on(world: World) -> None:
     run(go())
 
 
-def test_what_was_done_out_of_order_is_not_done_again(world: World) -> None:
+def test_what_was_done_out_of_order_is_not_done_again(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:
             await place.send("a/gate-1", *(f"k{n}/{n}" for n in range(50)), "b/gate-2", "c/last")
@@ -53,7 +53,7 @@ def test_what_was_done_out_of_order_is_not_done_again(world: World) -> None:
     run(go())
 
 
-def test_a_task_begins_when_what_the_one_before_has_brought_is_on_the_log(world: World) -> None:
+def test_a_task_begins_when_what_the_one_before_has_brought_is_on_the_log(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:
             away = True
@@ -69,7 +69,7 @@ def test_a_task_begins_when_what_the_one_before_has_brought_is_on_the_log(world:
     run(go())
 
 
-def test_a_retry_blocks_its_key_and_no_slot(world: World) -> None:
+def test_a_retry_blocks_its_key_and_no_slot(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:
             await place.send("a/away-1", "a/2", "b/3", "b/4", "c/5")
@@ -81,7 +81,7 @@ def test_a_retry_blocks_its_key_and_no_slot(world: World) -> None:
     run(go())
 
 
-def test_who_knows_when_to_look_again_is_believed(world: World) -> None:
+def test_who_knows_when_to_look_again_is_believed(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:
             await place.send("a/busy-1")
@@ -96,7 +96,7 @@ def test_who_knows_when_to_look_again_is_believed(world: World) -> None:
     run(go())
 
 
-def test_the_result_of_an_earlier_assignment_is_dropped(world: World) -> None:
+def test_the_result_of_an_earlier_assignment_is_dropped(world: BusWorld) -> None:
     """The broker would take it: it checks membership, not ownership."""
 
     async def go() -> None:
@@ -119,7 +119,7 @@ def test_the_result_of_an_earlier_assignment_is_dropped(world: World) -> None:
     run(go())
 
 
-def test_what_waits_for_a_retry_when_its_process_ends_is_no_suspect(world: World) -> None:
+def test_what_waits_for_a_retry_when_its_process_ends_is_no_suspect(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:
             await place.send("a/away-1", "b/away-2", "c/gate-3")
@@ -131,7 +131,7 @@ def test_what_waits_for_a_retry_when_its_process_ends_is_no_suspect(world: World
     run(go())
 
 
-def test_a_task_that_takes_its_time_to_end_is_waited_for(world: World) -> None:
+def test_a_task_that_takes_its_time_to_end_is_waited_for(world: BusWorld) -> None:
     """It was cancelled once: to do so again would cut short what it does at its end."""
 
     async def go() -> None:
@@ -149,7 +149,7 @@ def test_a_task_that_takes_its_time_to_end_is_waited_for(world: World) -> None:
     run(go())
 
 
-def test_one_bad_output_holds_no_other(world: World) -> None:
+def test_one_bad_output_holds_no_other(world: BusWorld) -> None:
     """One that the broker refuses, also while its task runs, one that is too large, and one with a bug."""
 
     async def go() -> None:
@@ -181,7 +181,7 @@ def test_one_bad_output_holds_no_other(world: World) -> None:
     run(go())
 
 
-def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(world: World) -> None:
+def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:
             await place.send("a/gate-1", "a/2", "b/future-1", "b/3", "c/4")
@@ -202,7 +202,7 @@ def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(world: World)
     run(go())
 
 
-def test_suspects_run_apart_and_only_a_death_alone_counts(world: World) -> None:
+def test_suspects_run_apart_and_only_a_death_alone_counts(world: BusWorld) -> None:
     """What an earlier process noted and left behind: a killer, a bystander, and one that is convicted."""
 
     async def go() -> None:
@@ -229,7 +229,7 @@ def test_suspects_run_apart_and_only_a_death_alone_counts(world: World) -> None:
     run(go())
 
 
-def test_a_start_that_is_being_noted_is_taken_back_before_its_partition_is_given_up(world: World) -> None:
+def test_a_start_that_is_being_noted_is_taken_back_before_its_partition_is_given_up(world: BusWorld) -> None:
     """The next owner would take the note for one that a dead process has left."""
 
     class Slow(MemoryAttempts):
@@ -256,7 +256,7 @@ def test_a_start_that_is_being_noted_is_taken_back_before_its_partition_is_given
     run(go())
 
 
-def test_notes_that_can_not_be_read_end_the_engine(world: World) -> None:
+def test_notes_that_can_not_be_read_end_the_engine(world: BusWorld) -> None:
     """Nothing would begin any more, and nobody would know."""
 
     class Broken(MemoryAttempts):

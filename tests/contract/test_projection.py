@@ -39,11 +39,11 @@ from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredF
 from codeconvoy.workers.runtime.projection.task_records import TaskRecords
 from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore, RedisStore, StateStore
+from tests.contract.bus_world import PARTITIONS, BusWorld, context_on, run
 from tests.contract.pool_engines import until
-from tests.contract.worlds import PARTITIONS, World, context_on, run
 from tests.support.fakes.blobs import MemoryBlobs
+from tests.support.samples.workspaces import WORKSPACE, edit, proposed, record
 from tests.support.waits import WAIT_SECONDS
-from tests.support.workspaces import WORKSPACE, edit, proposed, record
 
 pytestmark = pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True)
 
@@ -56,7 +56,7 @@ TINY = FoldLimits(poll_seconds=0.02, tick_seconds=0.1, states=0)
 class Place:
     """The logs, the projectors' stores, and readers of both."""
 
-    world: World
+    world: BusWorld
     bus: Bus
     topics: Topics
     stores: Mapping[str, StateStore]
@@ -128,7 +128,7 @@ class Place:
 
 
 @asynccontextmanager
-async def place_in(world: World, request: pytest.FixtureRequest) -> AsyncIterator[Place]:
+async def place_in(world: BusWorld, request: pytest.FixtureRequest) -> AsyncIterator[Place]:
     bus, topics = world.another(), Topics(world.prefix, PARTITIONS)
     settings = {one.name: one.config for one in topics.settings(())}
     await bus.create_topics(settings, PARTITIONS)
@@ -153,7 +153,7 @@ async def place_in(world: World, request: pytest.FixtureRequest) -> AsyncIterato
     await bus.close()
 
 
-def test_a_snapshot_never_shows_half_a_change(world: World, request: pytest.FixtureRequest) -> None:
+def test_a_snapshot_never_shows_half_a_change(world: BusWorld, request: pytest.FixtureRequest) -> None:
     """A reader looks all the time, while changes of 1, 3 and 300 files land, and while Redis loses all."""
     files = {f"d{i % 7}/{i}": b"0" for i in range(300)}
     sizes = [1, 3, 300, 3, 1, 300]
@@ -194,7 +194,9 @@ def test_a_snapshot_never_shows_half_a_change(world: World, request: pytest.Fixt
     run(go())
 
 
-def test_changes_and_versions_are_read_as_they_landed(world: World, request: pytest.FixtureRequest) -> None:
+def test_changes_and_versions_are_read_as_they_landed(
+    world: BusWorld, request: pytest.FixtureRequest
+) -> None:
     async def go() -> None:
         async with place_in(world, request) as place, place.projecting():
             await place.open({"a": b"0", "b": b"0"})
@@ -231,7 +233,9 @@ def test_changes_and_versions_are_read_as_they_landed(world: World, request: pyt
     run(go())
 
 
-def test_contents_come_from_the_log_once_redis_has_none(world: World, request: pytest.FixtureRequest) -> None:
+def test_contents_come_from_the_log_once_redis_has_none(
+    world: BusWorld, request: pytest.FixtureRequest
+) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
             async with place.projecting():
@@ -254,7 +258,9 @@ def test_contents_come_from_the_log_once_redis_has_none(world: World, request: p
     run(go())
 
 
-def test_what_was_just_written_is_read_without_the_log(world: World, request: pytest.FixtureRequest) -> None:
+def test_what_was_just_written_is_read_without_the_log(
+    world: BusWorld, request: pytest.FixtureRequest
+) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
             async with place.projecting():
@@ -271,7 +277,7 @@ def test_what_was_just_written_is_read_without_the_log(world: World, request: py
 
 
 def test_a_reader_that_must_see_a_change_is_not_given_less(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     async def go() -> None:
         async with place_in(world, request) as place:
@@ -290,7 +296,7 @@ def test_a_reader_that_must_see_a_change_is_not_given_less(
     run(go())
 
 
-def test_rounds_and_ends_of_jobs_are_known(world: World, request: pytest.FixtureRequest) -> None:
+def test_rounds_and_ends_of_jobs_are_known(world: BusWorld, request: pytest.FixtureRequest) -> None:
     async def go() -> None:
         async with place_in(world, request) as place, place.projecting():
             await place.open({"a": b"0"})
@@ -308,7 +314,7 @@ def test_rounds_and_ends_of_jobs_are_known(world: World, request: pytest.Fixture
     run(go())
 
 
-def test_stored_results_are_found_by_task_and_round(world: World, request: pytest.FixtureRequest) -> None:
+def test_stored_results_are_found_by_task_and_round(world: BusWorld, request: pytest.FixtureRequest) -> None:
     async def go() -> None:
         async with place_in(world, request) as place, place.projecting():
             records = place.records()
@@ -330,7 +336,7 @@ def test_stored_results_are_found_by_task_and_round(world: World, request: pytes
 
 
 def test_only_a_complete_newer_draft_replaces_a_draft(
-    world: World, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+    world: BusWorld, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(draft_parts, "PART_BYTES", 500)
     old, new = (

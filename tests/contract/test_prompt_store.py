@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.workers.llm import prompt_store
 from codeconvoy.workers.llm.prompt_store import MAX_CALLS, Keep, KeptCall, KeptPrompt, RedisPrompts, reply_key
 from codeconvoy.workers.llm.provider import Message, Origin
-from tests.contract.worlds import run
+from tests.contract.bus_world import run
 
 Test = Callable[[Redis, str], Awaitable[None]]
 

@@ -7,7 +7,7 @@ from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, ChangeWaiters
-from tests.contract.worlds import run
+from tests.contract.bus_world import run
 from tests.support.waits import WAIT_SECONDS
 
 TURNS = range(1, 80)

@@ -35,11 +35,11 @@ from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProject
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
-from tests.contract.worlds import World, context_on, run
+from tests.contract.bus_world import BusWorld, context_on, run
 from tests.support.extended import sampled
-from tests.support.job_world import spec
-from tests.support.scripted_provider import USAGE, request
+from tests.support.models.scripted_provider import USAGE, request
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.job_world import spec
 
 CODEC = Codec.create()
 ROLE = Role("r", RoleKind.EDIT, "", "openai", model="m")
@@ -72,10 +72,10 @@ class Model:
 
 
 @dataclass
-class Ground:
+class BudgetedJob:
     """A job on a log, its projection in Redis, and the workers of a fleet, each with clients of its own."""
 
-    world: World
+    world: BusWorld
     bus: Bus
     redis: Redis
     topics: Topics
@@ -135,11 +135,11 @@ class Ground:
 
 
 @asynccontextmanager
-async def ground(
-    world: World, redis_url: str, budget: Budget, *, is_projected: bool = True
-) -> AsyncIterator[Ground]:
+async def budgeted(
+    world: BusWorld, redis_url: str, budget: Budget, *, is_projected: bool = True
+) -> AsyncIterator[BudgetedJob]:
     bus, redis, topics = world.another(), open_redis(redis_url), Topics(world.name("fleet"), 2)
-    place = Ground(world, bus, redis, topics, budget)
+    place = BudgetedJob(world, bus, redis, topics, budget)
     settings = {one.name: one.config for one in topics.settings(())}
     await bus.create_topics(settings, topics.partitions)
     submitted = JobSubmitted(spec=spec(budget=budget))
@@ -156,7 +156,7 @@ async def ground(
         await redis.aclose()
 
 
-async def project(place: Ground, stop: asyncio.Event) -> None:
+async def project(place: BudgetedJob, stop: asyncio.Event) -> None:
     """The projector of jobs, started anew whenever Redis was lost under it."""
     while not stop.is_set():
         context = context_on(place.bus, place.topics.group(JOBS), place.topics.dead_letters, now=now_ms)
@@ -169,11 +169,11 @@ async def project(place: Ground, stop: asyncio.Event) -> None:
 
 
 @pytest.mark.parametrize("world", sampled(["memory", "kafka", "kafka-848"], 1), indirect=True)
-def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: World, redis_url: str) -> None:
+def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: BusWorld, redis_url: str) -> None:
     budget = Budget(tokens=20 * WORST)
 
     async def go() -> None:
-        async with ground(world, redis_url, budget) as place:
+        async with budgeted(world, redis_url, budget) as place:
             refused = await place.race(calls=12)
             assert budget.tokens - WORST < place.model.tokens <= budget.tokens
             assert refused > 0
@@ -188,11 +188,13 @@ def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: World, redi
 
 
 @pytest.mark.parametrize("world", sampled(["memory", "kafka", "kafka-848"], 1), indirect=True)
-def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(world: World, redis_url: str) -> None:
+def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(
+    world: BusWorld, redis_url: str
+) -> None:
     budget = Budget(tokens=60 * WORST)
 
     async def go() -> None:
-        async with ground(world, redis_url, budget) as place:
+        async with budgeted(world, redis_url, budget) as place:
             place.model.at = dict.fromkeys((40, 90, 140), place.lose)
             await place.race(calls=8)
             assert place.model.calls > 140, "the job goes on"
@@ -207,12 +209,12 @@ def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(world: W
     run(go(), WAIT_SECONDS)
 
 
-def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: World, redis_url: str) -> None:
+def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: BusWorld, redis_url: str) -> None:
     """A server that was started again from a disk, or a replica, may know less than was decided."""
     budget = Budget(tokens=3 * WORST)
 
     async def go() -> None:
-        async with ground(world, redis_url, budget) as place:
+        async with budgeted(world, redis_url, budget) as place:
             origin, provider = Origin("w", JOB, "t", 1, budget), place.worker(ModelMetrics(place.registry))
             await provider.call(replace(request(), origin=origin))
             [key] = [key async for key in place.redis.scan_iter(f"{{{place.topics.prefix}:budget:*")]
@@ -228,11 +230,11 @@ def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: World, redis
     run(go(), WAIT_SECONDS)
 
 
-def test_nothing_is_admitted_while_the_projection_is_away(world: World, redis_url: str) -> None:
+def test_nothing_is_admitted_while_the_projection_is_away(world: BusWorld, redis_url: str) -> None:
     budget = Budget(tokens=3 * WORST)
 
     async def go() -> None:
-        async with ground(world, redis_url, budget, is_projected=False) as place:
+        async with budgeted(world, redis_url, budget, is_projected=False) as place:
             origin, provider = Origin("w", JOB, "t", 1, budget), place.worker(ModelMetrics(place.registry))
             calling = asyncio.create_task(provider.call(replace(request(), origin=origin)))
             with pytest.raises(TimeoutError):

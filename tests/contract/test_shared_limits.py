@@ -19,11 +19,11 @@ from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
 from codeconvoy.workers.llm.safeguards.breaker import BreakerLimits, BreakerState, admit, noted
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider, RedisReplies
 from codeconvoy.workers.llm.safeguards.shared_state import RedisCells
-from tests.contract.worlds import run
-from tests.support.command_line import forks
-from tests.support.llm_server import HANG, Asked, ModelServer, Step, status
-from tests.support.ports import CLOSED
-from tests.support.scripted_provider import Server, request
+from tests.contract.bus_world import run
+from tests.support.models.llm_server import HANG, Asked, ModelServer, Step, status
+from tests.support.models.scripted_provider import Server, request
+from tests.support.processes.command_line import forks
+from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
 
 WORKERS = 32

@@ -26,9 +26,9 @@ from codeconvoy.workers.runtime.store.partition_state import (
     Write,
 )
 from codeconvoy.workers.runtime.store.reads import BatchedReads
-from tests.contract.worlds import run
+from tests.contract.bus_world import run
 from tests.support.fakes.engine_stores import MemoryAttempts, MemoryLeases
-from tests.support.ports import CLOSED
+from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
 
 Opened = Callable[[], AbstractAsyncContextManager["Shelf"]]

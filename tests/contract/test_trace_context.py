@@ -9,8 +9,8 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record, To
 from codeconvoy.workers.runtime.bus.tracing import OFF, TRACEPARENT, TRACESTATE, Tracing
 from tests.contract import fold_engines as folds
 from tests.contract import pool_engines as pools
-from tests.contract.worlds import PARTITIONS, World, read_all, run
-from tests.support.spans import Spans, attributes, context, parent, traceparent
+from tests.contract.bus_world import PARTITIONS, BusWorld, read_all, run
+from tests.support.worlds.spans import Spans, attributes, context, parent, traceparent
 
 pytestmark = pytest.mark.parametrize("world", ["memory", "kafka"], indirect=True)
 
@@ -31,7 +31,7 @@ async def headers_on(reader: Reader, topic: str) -> dict[bytes, dict[str, bytes]
     }
 
 
-def test_a_task_that_comes_again_hangs_where_it_hung(world: World) -> None:
+def test_a_task_that_comes_again_hangs_where_it_hung(world: BusWorld) -> None:
     async def go() -> None:
         async with pools.place_in(world) as place:
             spans = Spans()
@@ -54,7 +54,7 @@ def test_a_task_that_comes_again_hangs_where_it_hung(world: World) -> None:
     run(go())
 
 
-def test_each_write_is_in_the_trace_of_its_task(world: World) -> None:
+def test_each_write_is_in_the_trace_of_its_task(world: BusWorld) -> None:
     async def go() -> None:
         async with pools.place_in(world) as place:
             spans = Spans()
@@ -74,7 +74,7 @@ def test_each_write_is_in_the_trace_of_its_task(world: World) -> None:
     run(go())
 
 
-def test_a_dead_letter_keeps_the_context_of_its_record(world: World) -> None:
+def test_a_dead_letter_keeps_the_context_of_its_record(world: BusWorld) -> None:
     async def go() -> None:
         async with pools.place_in(world) as place:
             place.tracing = Spans().tracing
@@ -87,7 +87,7 @@ def test_a_dead_letter_keeps_the_context_of_its_record(world: World) -> None:
     run(go())
 
 
-def test_a_worker_that_does_not_trace_passes_contexts_on(world: World) -> None:
+def test_a_worker_that_does_not_trace_passes_contexts_on(world: BusWorld) -> None:
     async def go() -> None:
         async with pools.place_in(world) as place:
             await place.send("a/1", headers=HEADERS)
@@ -113,7 +113,7 @@ class Resolving(folds.Counting):
 
 
 def test_a_fold_passes_contexts_on_and_tells_nothing_twice(
-    world: World, request: pytest.FixtureRequest
+    world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
     async def go() -> None:
         async with folds.place_in(world, request) as place:

@@ -4,15 +4,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.fleets import CORE, EDITORS, Fleet, unique_prefix
-from tests.support.services import erase_prefix
+from tests.support.processes.fleets import CORE, EDITORS, ProcessFleet, unique_prefix
+from tests.support.servers.services import erase_prefix
 
 
 @pytest.fixture(scope="session")
-def fleet(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+def fleet(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProcessFleet]:
     """It runs all the time; nobody works as `comprehensions`."""
     prefix = unique_prefix()
-    with Fleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet")) as started:
+    with ProcessFleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet")) as started:
         started.start(*CORE, *EDITORS, "lint-reviewer", "api-tester")
         yield started
     erase_prefix(redis_server, prefix)

@@ -23,11 +23,11 @@ from codeconvoy.schemas.job_facts import CancelRequested, JobFact
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, MAX_LETTER_BYTES, MAX_RECORD_BYTES, Topics
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
-from tests.support.fleets import PARTITIONS, Fleet, unique_prefix, until
-from tests.support.git_repos import commit, repository
-from tests.support.models_endpoint import KEY, endpoint
-from tests.support.ports import CLOSED
-from tests.support.workspaces import proposed, record
+from tests.support.models.models_endpoint import KEY, endpoint
+from tests.support.processes.fleets import PARTITIONS, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import commit, repository
+from tests.support.samples.workspaces import proposed, record
+from tests.support.servers.ports import CLOSED
 
 ROLE = "pyupgrade"
 GOOD = "class A(object):\n    pass\n"
@@ -81,7 +81,7 @@ BAD_RECORDS = {
 }
 
 
-def ends(fleet: Fleet, topic: Callable[[Topics], str]) -> list[int]:
+def ends(fleet: ProcessFleet, topic: Callable[[Topics], str]) -> list[int]:
     async def look(connected: parts.Fleet) -> list[int]:
         reader = connected.bus.reader()
         name = topic(connected.topics)
@@ -92,7 +92,7 @@ def ends(fleet: Fleet, topic: Callable[[Topics], str]) -> list[int]:
     return fleet.ask(look)
 
 
-def test_a_bad_job_is_refused_before_anything_is_submitted(fleet: Fleet, repo: Path) -> None:
+def test_a_bad_job_is_refused_before_anything_is_submitted(fleet: ProcessFleet, repo: Path) -> None:
     before = ends(fleet, lambda topics: topics.jobs)
     files = [
         fleet.job_file(job(repo, **change), f"bad-{i}.yaml") for i, (change, _, _) in enumerate(BAD.values())
@@ -110,7 +110,7 @@ def test_a_bad_job_is_refused_before_anything_is_submitted(fleet: Fleet, repo: P
     assert ends(fleet, lambda topics: topics.jobs) == before
 
 
-def test_a_worker_whose_key_or_model_is_not_known_does_not_start(fleet: Fleet, tmp_path: Path) -> None:
+def test_a_worker_whose_key_or_model_is_not_known_does_not_start(fleet: ProcessFleet, tmp_path: Path) -> None:
     with endpoint("m") as server:
         role = '[roles.generator]\nprovider = "anthropic"\nmodel = "{}"\noptions = {{ base_url = "{}" }}\n'
         server_name = server.url.removeprefix("http://").partition("/")[0]
@@ -126,7 +126,7 @@ def test_a_worker_whose_key_or_model_is_not_known_does_not_start(fleet: Fleet, t
             assert "sk-wrong" not in done.err
 
 
-def test_the_same_as_a_submission_is_answered_with_the_same(fleet: Fleet, repo: Path) -> None:
+def test_the_same_as_a_submission_is_answered_with_the_same(fleet: ProcessFleet, repo: Path) -> None:
     async def submit_all(connected: parts.Fleet) -> dict[str, str | BaseException]:
         specs = [
             msgspec.convert(job(repo, **{"workspace": "bad", **change}), JobSpec)
@@ -142,7 +142,7 @@ def test_the_same_as_a_submission_is_answered_with_the_same(fleet: Fleet, repo: 
         assert refused.remedy, name
 
 
-def test_what_is_missing_is_said_with_the_remedy(fleet: Fleet, repo: Path, tmp_path: Path) -> None:
+def test_what_is_missing_is_said_with_the_remedy(fleet: ProcessFleet, repo: Path, tmp_path: Path) -> None:
     without_kafka = {"CONVOY_KAFKA": CLOSED}
     without_redis = {"CONVOY_REDIS": f"redis://{CLOSED}/0"}
     submit_good = ("submit", fleet.job_file(job(repo), "good.yaml"))
@@ -165,7 +165,7 @@ def test_what_is_missing_is_said_with_the_remedy(fleet: Fleet, repo: Path, tmp_p
     assert "OPENAI_API_KEY" in done.err
 
 
-def test_no_command_answers_from_where_it_can_not_look(fleet: Fleet) -> None:
+def test_no_command_answers_from_where_it_can_not_look(fleet: ProcessFleet) -> None:
     """With another partition count it would not find what is there, and say that it is not."""
     for arguments in (
         ("jobs",),
@@ -190,7 +190,7 @@ def test_no_command_answers_from_where_it_can_not_look(fleet: Fleet) -> None:
 # Bytes on the topics ------------------------------------------------------------------------------
 
 
-def produce(fleet: Fleet, *records: tuple[str, bytes]) -> None:
+def produce(fleet: ProcessFleet, *records: tuple[str, bytes]) -> None:
     """Write (topic, value) records to partition 0, as any other program might."""
     settings = {"bootstrap.servers": fleet.environment["CONVOY_KAFKA"], "message.max.bytes": MAX_LETTER_BYTES}
     producer = Producer(settings)
@@ -237,12 +237,12 @@ def garbage(cap: int) -> dict[Flaw, bytes]:
     }
 
 
-def topics_of(fleet: Fleet) -> tuple[str, str, str]:
+def topics_of(fleet: ProcessFleet) -> tuple[str, str, str]:
     topics = Topics(fleet.prefix, PARTITIONS)
     return topics.proposals, topics.jobs, topics.tasks(ROLE)
 
 
-def readers_of(fleet: Fleet) -> dict[str, set[str]]:
+def readers_of(fleet: ProcessFleet) -> dict[str, set[str]]:
     """Who reads each topic, as dead letters name them."""
     proposals, jobs, tasks = topics_of(fleet)
     group = Topics(fleet.prefix).group
@@ -253,12 +253,12 @@ def readers_of(fleet: Fleet) -> dict[str, set[str]]:
     }
 
 
-def listed(fleet: Fleet) -> list[dict[str, Any]]:
+def listed(fleet: ProcessFleet) -> list[dict[str, Any]]:
     found: list[dict[str, Any]] = fleet.convoy("dlq", "list", "-o", "json").json()
     return found
 
 
-def test_garbage_becomes_dead_letters_and_the_partitions_go_on(fleet: Fleet, repo: Path) -> None:
+def test_garbage_becomes_dead_letters_and_the_partitions_go_on(fleet: ProcessFleet, repo: Path) -> None:
     readers, proposals = readers_of(fleet), topics_of(fleet)[0]
     flaws = garbage(MAX_RECORD_BYTES)
     trailing = {proposals: Codec.create().encode(record(proposed())) + b"more"}
@@ -304,7 +304,7 @@ def test_garbage_becomes_dead_letters_and_the_partitions_go_on(fleet: Fleet, rep
     assert report.dead_letters > 0
 
 
-def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(fleet: Fleet, repo: Path) -> None:
+def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(fleet: ProcessFleet, repo: Path) -> None:
     members = {name: fleet[name] for name in ("orchestrator", "projector", "detector", ROLE)}
     newer = b"\xc3\x01" + b"\xfe" * 8 + b"from the future"
     produce(fleet, *((topic, newer) for topic in topics_of(fleet)))

@@ -14,15 +14,15 @@ from playwright.sync_api import expect
 
 from codeconvoy.schemas.job_facts import CancelRequested
 from codeconvoy.schemas.tasks import EditWork
-from tests.support.agent_jobs import FILES, KEY, Place
-from tests.support.agent_model import perform, prompts_in, results
-from tests.support.browser import at_terminal, chromium, inspect, opened, printed_link
-from tests.support.coding_agents import installed_agents
-from tests.support.command_line import Command
-from tests.support.fleets import CORE, JOB_SECONDS, Fleet, unique_prefix, until
-from tests.support.git_repos import git, repository
-from tests.support.llm_server import ModelServer
-from tests.support.services import erase_prefix
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import perform, prompts_in, results
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import FILES, KEY, Place
+from tests.support.processes.browser import at_terminal, chromium, inspect, opened, printed_link
+from tests.support.processes.command_line import Command
+from tests.support.processes.fleets import CORE, JOB_SECONDS, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import erase_prefix
 
 pytestmark = [pytest.mark.agents, pytest.mark.browser]
 
@@ -71,8 +71,8 @@ class ScriptedModel:
 
 
 @dataclass(frozen=True)
-class World:
-    fleet: Fleet
+class BoardSession:
+    fleet: ProcessFleet
     server: ModelServer
     model: ScriptedModel
     project: Path
@@ -86,11 +86,13 @@ def world(kafka, redis_server, tmp_path_factory):
     project = repository(directory / "repo", FILES | {"convoy.toml": DEFAULTS})
     with ModelServer(model=model, key=KEY) as server:
         roles = ROLES.format(agents=installed_agents(), url=server.url)
-        with Fleet(kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys) as fleet:
+        with ProcessFleet(
+            kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys
+        ) as fleet:
             board = Command(project, ["board"], fleet.environment)
             try:
                 fleet.share(*CORE, "claude-code", "codex", "fixer")
-                yield World(fleet, server, model, project, printed_link(board))
+                yield BoardSession(fleet, server, model, project, printed_link(board))
                 assert "Traceback" not in board.errors()
             finally:
                 print(board.errors())

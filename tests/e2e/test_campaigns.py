@@ -13,12 +13,12 @@ from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
-from tests.support import campaign_agent
-from tests.support.daily_jobs import texts_of
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import git, repository
-from tests.support.services import erase_prefix
+from tests.support.agents import campaign_agent
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import erase_prefix
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.daily_jobs import texts_of
 
 SCRIPT = """#!/bin/sh
 message=$(cat)
@@ -50,7 +50,7 @@ def fleet(kafka, redis_server, tmp_path_factory):
         f'[roles.{role}]\nkind = "edit"\nprovider = "agent"\noptions.argv = {json.dumps(argv)}\n'
         for role, argv in programs.items()
     )
-    with Fleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet"), roles=roles) as started:
+    with ProcessFleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet"), roles=roles) as started:
         started.share(*CORE, *programs)
         yield started
         report = started.audit()

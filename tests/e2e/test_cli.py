@@ -14,9 +14,9 @@ import pytest
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Proposed
-from tests.support.fleets import EDITORS, Done, Fleet, until
-from tests.support.git_repos import commit, git, repository, tree_of
-from tests.support.ports import CLOSED
+from tests.support.processes.fleets import EDITORS, Done, ProcessFleet, until
+from tests.support.samples.git_repos import commit, git, repository, tree_of
+from tests.support.servers.ports import CLOSED
 
 ACCOUNTS = '''"""Accounts."""
 import sys
@@ -90,7 +90,7 @@ def spec(repo: Path, **changed: object) -> dict[str, object]:
 
 
 @pytest.fixture(scope="module")
-def main(fleet: Fleet, tmp_path_factory: pytest.TempPathFactory) -> MainJob:
+def main(fleet: ProcessFleet, tmp_path_factory: pytest.TempPathFactory) -> MainJob:
     """Submitted, watched to its end, while the projection is rebuilt beneath it."""
     repo = tmp_path_factory.mktemp("bank") / "repo"
     repository(repo, {path: content.encode() for path, content in FILES.items()})
@@ -100,7 +100,7 @@ def main(fleet: Fleet, tmp_path_factory: pytest.TempPathFactory) -> MainJob:
     return MainJob(repo, fleet.end(running).good().json())
 
 
-def test_the_branch_is_good_commit_by_commit(fleet: Fleet, main: MainJob) -> None:
+def test_the_branch_is_good_commit_by_commit(fleet: ProcessFleet, main: MainJob) -> None:
     repo, job = main.repo, main.job
     assert job["status"] == "succeeded", job
     assert job["tally"]["conflicts"] >= 3
@@ -129,7 +129,7 @@ def test_the_branch_is_good_commit_by_commit(fleet: Fleet, main: MainJob) -> Non
     assert git(repo, "symbolic-ref", "HEAD") == "refs/heads/main"
 
 
-def test_what_is_shown_of_a_file(fleet: Fleet, main: MainJob) -> None:
+def test_what_is_shown_of_a_file(fleet: ProcessFleet, main: MainJob) -> None:
     path, here = "bank/accounts.py", ("-w", WORKSPACE)
     content = tree_of(main.repo, main.branch)[path][1].decode()
     line = content.splitlines().index("class Account:") + 1
@@ -163,7 +163,7 @@ def test_what_is_shown_of_a_file(fleet: Fleet, main: MainJob) -> None:
     assert (beyond.status, beyond.out, "there is no change 999999" in beyond.err) == (2, "", True)
 
 
-def test_what_is_shown_of_the_fleet(fleet: Fleet, main: MainJob) -> None:
+def test_what_is_shown_of_the_fleet(fleet: ProcessFleet, main: MainJob) -> None:
     jobs, audit, doctor, roles = fleet.together(
         ("jobs", "-o", "json"),
         ("audit", "-o", "json"),
@@ -181,7 +181,7 @@ def test_what_is_shown_of_the_fleet(fleet: Fleet, main: MainJob) -> None:
     assert "generator" not in runnable
 
 
-def test_a_second_job_merges_what_the_user_committed_meanwhile(fleet: Fleet, main: MainJob) -> None:
+def test_a_second_job_merges_what_the_user_committed_meanwhile(fleet: ProcessFleet, main: MainJob) -> None:
     repo, path = main.repo, "bank/accounts.py"
     by_hand = "        self.entries = []\n\n    def by_hand(self):\n        return 'mine'\n"
     mine = ACCOUNTS.replace("        self.entries = []\n", by_hand)
@@ -199,7 +199,7 @@ def test_a_second_job_merges_what_the_user_committed_meanwhile(fleet: Fleet, mai
     assert report.clean, report.kept
 
 
-def test_a_dry_run_submits_nothing(fleet: Fleet, main: MainJob) -> None:
+def test_a_dry_run_submits_nothing(fleet: ProcessFleet, main: MainJob) -> None:
     before = len(fleet.convoy("jobs", "-o", "json").json())
     shown = fleet.convoy("submit", fleet.job_file(spec(main.repo)), "--dry-run", "-o", "json").good().json()
     planned = {(task["path"], task["role"]) for task in shown["tasks"]}
@@ -208,7 +208,7 @@ def test_a_dry_run_submits_nothing(fleet: Fleet, main: MainJob) -> None:
     assert len(fleet.convoy("jobs", "-o", "json").json()) == before
 
 
-def test_a_job_that_is_cancelled_ends_at_once(fleet: Fleet, main: MainJob) -> None:
+def test_a_job_that_is_cancelled_ends_at_once(fleet: ProcessFleet, main: MainJob) -> None:
     idle = spec(main.repo, pipeline={"generate": ["comprehensions"], "review": [], "test": []})
     job_id = fleet.submit({**idle, "workspace": "idle"})
     fleet.wait_job(job_id, lambda job: job.imported is not None, "it waits for a role that nobody works as")
@@ -219,7 +219,7 @@ def test_a_job_that_is_cancelled_ends_at_once(fleet: Fleet, main: MainJob) -> No
     assert (watched.status, "cancelled" in watched.out) == (1, True)
 
 
-def test_who_interrupts_a_run_is_told_that_the_job_goes_on(fleet: Fleet, main: MainJob) -> None:
+def test_who_interrupts_a_run_is_told_that_the_job_goes_on(fleet: ProcessFleet, main: MainJob) -> None:
     idle = spec(main.repo, pipeline={"generate": ["comprehensions"], "review": [], "test": []})
     running = fleet.begin("run", fleet.job_file({**idle, "workspace": "interrupted"}, "interrupted.yaml"))
     told = until(lambda: re.match(r"Job (\S+):", running.errors()), "its id is told")
@@ -234,13 +234,13 @@ def test_who_interrupts_a_run_is_told_that_the_job_goes_on(fleet: Fleet, main: M
     fleet.convoy("cancel", job_id).good()
 
 
-def edits_of_a(fleet: Fleet) -> int:
+def edits_of_a(fleet: ProcessFleet) -> int:
     """Count the roles that have proposed edits: a record may be on the log twice."""
     found = [record.payload for record in fleet.proposals("by-hand")]
     return len({payload.role for payload in found if isinstance(payload, Proposed) and payload.edits})
 
 
-def test_a_conflict_waits_for_a_person_who_resolves_it(fleet: Fleet, tmp_path: Path) -> None:
+def test_a_conflict_waits_for_a_person_who_resolves_it(fleet: ProcessFleet, tmp_path: Path) -> None:
     repo = repository(tmp_path / "repo", {"a.py": ACCOUNTS.encode()})
     job = spec(
         repo,
@@ -279,7 +279,7 @@ def test_a_conflict_waits_for_a_person_who_resolves_it(fleet: Fleet, tmp_path: P
     assert report.clean, report.kept
 
 
-def test_merge_stands_alone(fleet: Fleet, tmp_path: Path) -> None:
+def test_merge_stands_alone(fleet: ProcessFleet, tmp_path: Path) -> None:
     contents = {"base": ACCOUNTS, "ours": ACCOUNTS + "x = 1\n", "theirs": ACCOUNTS.replace("(object)", "")}
     clash = ACCOUNTS + "x = 2\n"
     for name, content in {**contents, "clash": clash}.items():
@@ -296,7 +296,7 @@ def test_merge_stands_alone(fleet: Fleet, tmp_path: Path) -> None:
 
 
 def test_a_forgotten_workspace_is_gone_until_its_log_is_read_again(
-    main: MainJob, fleet: Fleet, tmp_path: Path
+    main: MainJob, fleet: ProcessFleet, tmp_path: Path
 ) -> None:
     """`main` is another workspace on the same topics: they can't be erased for the sake of one."""
     repo = repository(tmp_path / "repo", {"a.py": ACCOUNTS.encode()})

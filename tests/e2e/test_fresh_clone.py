@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fleets import CORE, Fleet
-from tests.support.git_repos import commit, git, repository
-from tests.support.registry import serve_registry
+from tests.support.processes.fleets import CORE, ProcessFleet
+from tests.support.samples.git_repos import commit, git, repository
 from tests.support.seeds import seeds
+from tests.support.servers.registry import serve_registry
 from tests.support.waits import WAIT_SECONDS
 
 ARGV = ["sh", "-c", "sed -n 's/^RUN //p' | head -1 | sh -e"]
@@ -212,7 +212,7 @@ def test_a_job_succeeds_if_and_only_if_a_fresh_clone_passes(
     commit(repo, {})
     by_hand = clone("main")
 
-    with Fleet(
+    with ProcessFleet(
         kafka, redis_url, prefix, tmp_path / "fleet", roles=ROLES, environment=with_empty_home()
     ) as fleet:
         fleet.share(*CORE, "script")

@@ -14,9 +14,9 @@ import pytest
 from codeconvoy.orchestrator.hosting.local.data_directory import fleet_process
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.reservations import socket_address
-from tests.support.fleets import until
-from tests.support.git_repos import git, repository
-from tests.support.services import jar_cache
+from tests.support.processes.fleets import until
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
 
 AGENT = """#!/bin/sh

@@ -9,10 +9,10 @@ import tomllib
 import pytest
 
 from codeconvoy.orchestrator.ui.mcp.install import SHIPPED
-from tests.support.coding_agents import installed_agents
-from tests.support.handed_work import DEFAULTS, script_roles
-from tests.support.own_fleet import WAIT_SECONDS, own_fleet
+from tests.support.agents.coding_agents import installed_agents
 from tests.support.pages import ROOT
+from tests.support.processes.handed_work import DEFAULTS, script_roles
+from tests.support.processes.own_fleet import WAIT_SECONDS, own_fleet
 
 pytestmark = pytest.mark.agents
 
@@ -46,7 +46,11 @@ def test_each_starts_a_job_waits_passes_on_an_answer_and_reads_the_diff(tmp_path
         settings = {name: value for name, value in fleet.environment.items() if name.startswith("CONVOY_")}
         environment = {**settings, **variables, "PYTHONPATH": str(ROOT)}
         printed = run(
-            sys.executable, "-m", "tests.support.mcp_sessions", directory=fleet.repo, environment=environment
+            sys.executable,
+            "-m",
+            "tests.support.processes.mcp_sessions",
+            directory=fleet.repo,
+            environment=environment,
         )
         for agent, session in json.loads(printed).items():
             assert any("Which database?" in result for result in session["results"]), session

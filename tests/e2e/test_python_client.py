@@ -3,9 +3,9 @@
 import subprocess
 import sys
 
-from tests.support.handed_work import DEFAULTS, script_roles
-from tests.support.own_fleet import WAIT_SECONDS, own_fleet
 from tests.support.pages import blocks
+from tests.support.processes.handed_work import DEFAULTS, script_roles
+from tests.support.processes.own_fleet import WAIT_SECONDS, own_fleet
 
 
 def test_the_ten_lines_of_the_manual(tmp_path):

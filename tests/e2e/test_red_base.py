@@ -9,9 +9,9 @@ from contextlib import suppress
 
 import pytest
 
-from tests.support.command_line import SECONDS, Command
-from tests.support.fleets import CORE, Fleet
-from tests.support.git_repos import git, repository
+from tests.support.processes.command_line import SECONDS, Command
+from tests.support.processes.fleets import CORE, ProcessFleet
+from tests.support.samples.git_repos import git, repository
 
 AGENT = """#!/bin/sh
 exec sh -c "$(sed -n 's/^RUN //p' | head -1)"
@@ -30,7 +30,7 @@ def fleet(kafka, redis_url, prefix, tmp_path):
     roles = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions = {{ argv = ["{agent}"] }}\n'
     roles += '[roles.careless]\nkind = "edit"\nprovider = "command"\n'
     roles += f"options = {{ argv = {json.dumps(CARELESS)} }}"
-    with Fleet(kafka, redis_url, prefix, tmp_path / "fleet", roles=roles) as fleet:
+    with ProcessFleet(kafka, redis_url, prefix, tmp_path / "fleet", roles=roles) as fleet:
         fleet.share(*CORE, "script", "careless")
         yield fleet
 

@@ -17,9 +17,9 @@ from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
-from tests.support.fleets import PARTITIONS, Fleet, until
-from tests.support.git_repos import git, repository
-from tests.support.services import java_classpath
+from tests.support.processes.fleets import PARTITIONS, ProcessFleet, until
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import java_classpath
 from tests.support.waits import WAIT_SECONDS
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -35,7 +35,7 @@ def job(tmp_path: Path) -> dict[str, Any]:
     return {**example, "repository": str(repo)}
 
 
-def run(fleet: Fleet, argv: Sequence[str], directory: Path) -> "subprocess.CompletedProcess[str]":
+def run(fleet: ProcessFleet, argv: Sequence[str], directory: Path) -> "subprocess.CompletedProcess[str]":
     """Run another program beside a fleet, which may have the PATH of an earlier test."""
     environment = {**os.environ, **fleet.environment, "PATH": os.environ["PATH"]}
     return subprocess.run(
@@ -49,7 +49,7 @@ def run(fleet: Fleet, argv: Sequence[str], directory: Path) -> "subprocess.Compl
     )
 
 
-def answers(fleet: Fleet) -> list[tuple[str, dict[str, Any]]]:
+def answers(fleet: ProcessFleet) -> list[tuple[str, dict[str, Any]]]:
     """Every answer so far, with its key."""
 
     async def read(connected: parts.Fleet) -> list[Record]:
@@ -68,7 +68,7 @@ def answers(fleet: Fleet) -> list[tuple[str, dict[str, Any]]]:
     return [(record.key, json.loads(record.value)) for record in fleet.ask(read)]
 
 
-def write(fleet: Fleet, *records: tuple[str | bytes | None, bytes | None]) -> list[tuple[int, int]]:
+def write(fleet: ProcessFleet, *records: tuple[str | bytes | None, bytes | None]) -> list[tuple[int, int]]:
     """Submit (key, value) records as another client would; where each of them is."""
     reports: list[tuple[KafkaError | None, Message]] = []
     producer = Producer({"bootstrap.servers": fleet.environment["CONVOY_KAFKA"], "linger.ms": 0})
@@ -81,7 +81,7 @@ def write(fleet: Fleet, *records: tuple[str | bytes | None, bytes | None]) -> li
     return [(message.partition() or 0, message.offset() or 0) for _, message in reports]
 
 
-def answered(fleet: Fleet, sent: Sequence[tuple[int, int]]) -> list[Mapping[str, Any]]:
+def answered(fleet: ProcessFleet, sent: Sequence[tuple[int, int]]) -> list[Mapping[str, Any]]:
     """The answers to submissions, once all are there."""
 
     found: dict[tuple[int, int], Mapping[str, Any]] = {}
@@ -97,7 +97,7 @@ def answered(fleet: Fleet, sent: Sequence[tuple[int, int]]) -> list[Mapping[str,
 @pytest.mark.jq
 @pytest.mark.kcat
 def test_kcat_submits_a_job_and_shows_its_answer(
-    fleet: Fleet, job: Mapping[str, Any], tmp_path: Path
+    fleet: ProcessFleet, job: Mapping[str, Any], tmp_path: Path
 ) -> None:
     (tmp_path / "job.json").write_text(json.dumps(job, indent=2))
     page = (DOCS / "guides" / "submitting.md").read_text()
@@ -112,7 +112,7 @@ def test_kcat_submits_a_job_and_shows_its_answer(
 
 @pytest.mark.parametrize("language", ["python", pytest.param("java", marks=pytest.mark.jdk)])
 def test_a_program_submits_a_job_and_waits_for_the_answer(
-    fleet: Fleet, job: Mapping[str, Any], tmp_path: Path, language: str
+    fleet: ProcessFleet, job: Mapping[str, Any], tmp_path: Path, language: str
 ) -> None:
     program = {
         "python": lambda: [sys.executable, str(EXAMPLES / "submit.py")],
@@ -135,7 +135,9 @@ def test_a_program_submits_a_job_and_waits_for_the_answer(
     assert f"repository: {tmp_path}/gone does not exist. Check the path" in refused.stderr
 
 
-def test_whatever_is_submitted_is_answered(fleet: Fleet, job: Mapping[str, Any], tmp_path: Path) -> None:
+def test_whatever_is_submitted_is_answered(
+    fleet: ProcessFleet, job: Mapping[str, Any], tmp_path: Path
+) -> None:
     (tmp_path / "empty").mkdir()
     git(tmp_path / "empty", "init", "--quiet")
     text = json.dumps(job).encode()
@@ -172,7 +174,7 @@ def test_whatever_is_submitted_is_answered(fleet: Fleet, job: Mapping[str, Any],
         assert fleet.ended(job_id).status is JobStatus.SUCCEEDED
 
 
-def test_what_would_be_too_large_is_refused_at_the_producer(fleet: Fleet) -> None:
+def test_what_would_be_too_large_is_refused_at_the_producer(fleet: ProcessFleet) -> None:
     reports: list[tuple[KafkaError | None, Message]] = []
     settings = {
         "bootstrap.servers": fleet.environment["CONVOY_KAFKA"],

@@ -9,13 +9,13 @@ import pytest
 
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.results import Reviewed
-from tests.support.agent_jobs import FILES, KEY, Place
-from tests.support.agent_model import perform, prompts_in, results
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import CORE, JOB_SECONDS, Fleet
-from tests.support.git_repos import git
-from tests.support.llm_server import Asked, ModelServer
-from tests.support.llm_shapes import Said
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import perform, prompts_in, results
+from tests.support.models.llm_server import Asked, ModelServer
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.agent_jobs import FILES, KEY, Place
+from tests.support.processes.fleets import CORE, JOB_SECONDS, ProcessFleet
+from tests.support.samples.git_repos import git
 
 pytestmark = pytest.mark.agents
 
@@ -76,7 +76,9 @@ def test_a_team_takes_a_goal_to_a_green_branch(
     model, keys = TeamModel(), {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
     with ModelServer(model=model, key=KEY) as server:
         roles = ROLES.format(agents=installed_agents(), url=server.url)
-        with Fleet(kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys) as fleet:
+        with ProcessFleet(
+            kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys
+        ) as fleet:
             fleet.share(*CORE, "claude-code", "judge")
             fleet.start("codex")
             place = Place(fleet, server, tmp_path)

@@ -8,11 +8,11 @@ import pytest
 
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.tasks import EditWork, ReviewWork
-from tests.support.browser import printed_link
-from tests.support.daily_jobs import texts_of
-from tests.support.fleets import CORE, Fleet, unique_prefix
-from tests.support.git_repos import git, repository
-from tests.support.services import erase_prefix
+from tests.support.processes.browser import printed_link
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import erase_prefix
+from tests.support.worlds.daily_jobs import texts_of
 
 AGENT = """#!/bin/sh
 message=$(cat)
@@ -46,7 +46,7 @@ def scripted(kafka, redis_server, tmp_path_factory):
         f'[roles.{role}]\nkind = "{kind}"\nprovider = "agent"\noptions = {{ argv = ["{agent}"] }}\n'
         for role, kind in (("script", "edit"), ("judge", "review"))
     )
-    with Fleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet"), roles=roles) as fleet:
+    with ProcessFleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet"), roles=roles) as fleet:
         fleet.share(*CORE, "script", "judge")
         yield fleet
         report = fleet.audit()

@@ -10,11 +10,21 @@ from signal import SIGKILL, SIGSTOP
 import pytest
 
 from tests.support.extended import sampled
-from tests.support.fault_process import Step
-from tests.support.fault_schedule import OTHER, SCALED, schedule
-from tests.support.fault_storm import Storm
-from tests.support.fault_world import HUBS, KEEPER, QUICK, ROLES, SLOTS, World, partition, paths_of, world
-from tests.support.fleets import FOLDS, READY_SECONDS, until
+from tests.support.processes.fault_process import Step
+from tests.support.processes.fault_schedule import OTHER, SCALED, schedule
+from tests.support.processes.fault_storm import Storm
+from tests.support.processes.fault_world import (
+    HUBS,
+    KEEPER,
+    QUICK,
+    ROLES,
+    SLOTS,
+    FaultWorld,
+    partition,
+    paths_of,
+    world,
+)
+from tests.support.processes.fleets import FOLDS, READY_SECONDS, until
 
 SEED_VARIABLE = "CONVOY_FAULT_SEED"
 STEPS = {"scribe": Step.REPLIED, "clerk": Step.WRITTEN, "editor": Step.COMMITTED, "writer": Step.STORED}
@@ -27,20 +37,20 @@ MOVED_SECONDS = 40.0
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[FaultWorld]:
     with world(tmp_path_factory.mktemp("faults"), QUICK) as started:
         yield started
 
 
 @pytest.fixture
-def here(shared: World) -> Iterator[World]:
+def here(shared: FaultWorld) -> Iterator[FaultWorld]:
     """With everything as if there had been no test before."""
     shared.calm()
     yield shared
     shared.calm()
 
 
-def test_a_worker_killed_at_any_step_has_its_tasks_done_elsewhere(here: World, tmp_path: Path) -> None:
+def test_a_worker_killed_at_any_step_has_its_tasks_done_elsewhere(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES, *(f"{role}/1" for role in ROLES))
     tasks = {role: paths_of(tmp_path.name, role, 2) for role in ROLES}
@@ -53,7 +63,9 @@ def test_a_worker_killed_at_any_step_has_its_tasks_done_elsewhere(here: World, t
     here.check_repeated(UNSTORED)
 
 
-def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(here: World, tmp_path: Path) -> None:
+def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(
+    here: FaultWorld, tmp_path: Path
+) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, KEEPER, *ROLES, *(f"{role}/1" for role in ROLES))
     # More than the slots: a zombie that goes on has tasks in its queue that others have done.
@@ -78,7 +90,7 @@ def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(here: Wo
     here.check_repeated(UNSTORED)
 
 
-def test_folds_killed_or_stopped_while_they_write(here: World, tmp_path: Path) -> None:
+def test_folds_killed_or_stopped_while_they_write(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES)
     # All sign the same lines, so that from the second on there is something for each fold to say.
@@ -115,7 +127,7 @@ def test_folds_killed_or_stopped_while_they_write(here: World, tmp_path: Path) -
 
 
 @pytest.mark.extended
-def test_a_schedule_of_faults_drawn_from_a_seed(here: World, tmp_path: Path) -> None:
+def test_a_schedule_of_faults_drawn_from_a_seed(here: FaultWorld, tmp_path: Path) -> None:
     seed = int(os.environ.get(SEED_VARIABLE, "1"))
     faults = schedule(seed)
     print(
@@ -131,7 +143,7 @@ def test_a_schedule_of_faults_drawn_from_a_seed(here: World, tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("lost", sampled(["kafka+redis", "kafka", "redis"], 1))
-def test_services_killed_in_the_middle_of_calls(here: World, tmp_path: Path, lost: str) -> None:
+def test_services_killed_in_the_middle_of_calls(here: FaultWorld, tmp_path: Path, lost: str) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES[:2])
     tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 1))
@@ -151,7 +163,7 @@ def test_services_killed_in_the_middle_of_calls(here: World, tmp_path: Path, los
 
 
 @pytest.mark.extended
-def test_a_broker_killed_in_the_middle_of_everything(here: World, tmp_path: Path) -> None:
+def test_a_broker_killed_in_the_middle_of_everything(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES[:2])
     tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 2))
@@ -167,7 +179,7 @@ def test_a_broker_killed_in_the_middle_of_everything(here: World, tmp_path: Path
 
 @pytest.mark.extended
 def test_with_the_settings_that_ship_tasks_of_a_killed_worker_soon_run_elsewhere(
-    here: World, tmp_path: Path
+    here: FaultWorld, tmp_path: Path
 ) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS)

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from tests.support.own_fleet import own_fleet
+from tests.support.processes.own_fleet import own_fleet
 
 
 @pytest.mark.extended

@@ -9,9 +9,9 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Committed, TopicPartition
-from tests.support.fault_world import own_kafka, own_services
-from tests.support.group_members import Listener, Member
+from tests.support.processes.fault_world import own_kafka, own_services
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.group_members import Listener, Member
 
 TOPICS = Topics("restarted", 1)
 AT = TopicPartition(TOPICS.events, 0)

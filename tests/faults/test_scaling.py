@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import SLOTS, WAIT_SECONDS, Cluster, cluster
-from tests.support.fleets import PARTITIONS, until
+from tests.support.processes.cluster import SLOTS, WAIT_SECONDS, Cluster, cluster
+from tests.support.processes.fleets import PARTITIONS, until
 
 pytestmark = pytest.mark.agents
 

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
-from tests.support.agent_jobs import FILES, KEY, Place
-from tests.support.fleets import CORE, Fleet, unique_prefix
-from tests.support.git_repos import git
-from tests.support.llm_server import ModelServer
-from tests.support.services import erase_prefix
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import FILES, KEY, Place
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
+from tests.support.samples.git_repos import git
+from tests.support.servers.services import erase_prefix
 
 pytestmark = pytest.mark.jq
 
@@ -41,7 +41,7 @@ def role(name: str, kind: str, provider: str, *argv: str) -> str:
 @pytest.fixture(scope="module")
 def shared(
     kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[tuple[Fleet, ModelServer]]:
+) -> Iterator[tuple[ProcessFleet, ModelServer]]:
     prefix, directory = unique_prefix(), tmp_path_factory.mktemp("acceptance")
     roles = "".join(role(name, kind, "agent", "sh", "-c", SCRIPT % name) for name, kind in AGENTS.items())
     roles += "".join(role(name, kind, "command", "jq", code) for name, (kind, code) in PROGRAMS.items())
@@ -49,14 +49,14 @@ def shared(
         roles += '[roles.reviewer]\nprovider = "openai"\nmodel = "m"\n'
         roles += f'options = {{ base_url = "{server.url}/v1", price_in = 3, price_out = 15 }}\n'
         keys = {"OPENAI_API_KEY": KEY}
-        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as fleet:
+        with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as fleet:
             fleet.share(*CORE, *AGENTS, *PROGRAMS, "reviewer", "lint-reviewer")
             yield fleet, server
     erase_prefix(redis_server, prefix)
 
 
 @pytest.fixture
-def place(shared: tuple[Fleet, ModelServer], tmp_path: Path) -> Place:
+def place(shared: tuple[ProcessFleet, ModelServer], tmp_path: Path) -> Place:
     return Place(*shared, tmp_path)
 
 

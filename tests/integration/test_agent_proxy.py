@@ -23,10 +23,17 @@ from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
-from tests.support.agent_model import DONE, editor
-from tests.support.coding_agents import Ended, bridge, claude_argv, codex_argv, installed_agents, run_agent
+from tests.support.agents.coding_agents import (
+    Ended,
+    bridge,
+    claude_argv,
+    codex_argv,
+    installed_agents,
+    run_agent,
+)
 from tests.support.fakes.budget_log import Log
-from tests.support.llm_server import ModelServer, status
+from tests.support.models.agent_model import DONE, editor
+from tests.support.models.llm_server import ModelServer, status
 
 pytestmark = pytest.mark.agents
 

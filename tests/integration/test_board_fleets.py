@@ -15,11 +15,11 @@ from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
 from codeconvoy.orchestrator.hosting.local.reservations import LOCK
 from codeconvoy.orchestrator.hosting.local.services import LocalKafka, LocalRedis
-from tests.support.browser import WAIT_MS, at_terminal, chromium, inspect, opened, printed_link
-from tests.support.command_line import Command
-from tests.support.fleets import Fleet, until
-from tests.support.git_repos import repository, tree_of
-from tests.support.services import jar_cache
+from tests.support.processes.browser import WAIT_MS, at_terminal, chromium, inspect, opened, printed_link
+from tests.support.processes.command_line import Command
+from tests.support.processes.fleets import ProcessFleet, until
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.services import jar_cache
 
 SECONDS = WAIT_MS / 1000
 WRITER = (
@@ -41,7 +41,7 @@ def test_the_page_reports_a_lost_redis_and_kafka_and_recovers_without_a_reload(p
         for server in (kafka, redis):
             server.start()
             stack.callback(server.kill)
-        fleet = Fleet(kafka.bootstrap, redis.url, prefix, tmp_path / "fleet")
+        fleet = ProcessFleet(kafka.bootstrap, redis.url, prefix, tmp_path / "fleet")
         stack.callback(fleet.kill)
         up = fleet.begin("up", "--no-view", "--roles", "isort")
         link = printed_link(up)
@@ -71,7 +71,7 @@ def test_the_page_reports_a_lost_redis_and_kafka_and_recovers_without_a_reload(p
 
 def test_without_a_fleet_the_board_starts_one_and_its_job_outlives_the_board(kafka, prefix, tmp_path):
     repo = repository(tmp_path / "repo", {"convoy.toml": b'agent = "writer"\n'})
-    with Fleet(kafka, "", prefix, tmp_path / "fleet", roles=WRITER) as fleet:
+    with ProcessFleet(kafka, "", prefix, tmp_path / "fleet", roles=WRITER) as fleet:
         board = Command(
             repo,
             ["board"],

@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from tests.support.fleets import CORE, Fleet, unique_prefix
-from tests.support.git_repos import repository, tree_of
-from tests.support.llm_server import Asked, ModelServer, helpful
-from tests.support.llm_shapes import Said
-from tests.support.services import erase_prefix
+from tests.support.models.llm_server import Asked, ModelServer, helpful
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.services import erase_prefix
 
 LINE = "# improved"
 CONTENT = '"""A module."""\n\n\ndef one():\n    return 1\n'
@@ -48,7 +48,9 @@ def test_a_job_stops_at_its_budget_with_its_work_on_the_branch(
     }
     with ModelServer(model=expensive, key=KEY) as server:
         roles, keys = ROLES.format(url=server.url), {"OPENAI_API_KEY": KEY}
-        with Fleet(kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys) as fleet:
+        with ProcessFleet(
+            kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys
+        ) as fleet:
             fleet.share(*CORE, "editor")
             ended = fleet.run_job(job)
             report = fleet.audit()

@@ -9,7 +9,7 @@ import pytest
 
 from codeconvoy.orchestrator.client import AsyncClient, BadInput, Client, GoalState, JobStatus
 from codeconvoy.orchestrator.hosting.local import job_fleet
-from tests.support.handed_work import ASKING, STUCK, git, project, script_fleet, use_environment
+from tests.support.processes.handed_work import ASKING, STUCK, git, project, script_fleet, use_environment
 from tests.support.waits import WAIT_SECONDS
 
 

@@ -8,11 +8,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.agent_jobs import Place
-from tests.support.agent_model import editor, results
-from tests.support.cloud_server import CloudServer
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import CORE, Fleet
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import editor, results
+from tests.support.models.cloud_server import CloudServer
+from tests.support.processes.agent_jobs import Place
+from tests.support.processes.fleets import CORE, ProcessFleet
 
 pytestmark = pytest.mark.agents
 
@@ -45,7 +45,7 @@ def test_a_job_outlives_its_token(cloud, role, model, usd_per_million, kafka, re
             "ANTHROPIC_MODEL": "claude-sonnet-4-5-20250929" if cloud == "bedrock" else model,
             **server.user_setup(),
         }
-        with Fleet(kafka, redis_url, prefix, tmp_path / "fleet", environment=environment) as fleet:
+        with ProcessFleet(kafka, redis_url, prefix, tmp_path / "fleet", environment=environment) as fleet:
             fleet.share(*CORE, role)
             place = Place(fleet, server, tmp_path)
             ended = fleet.run_job(place.job({"role": role, "goal": GOAL}, budget={"usd": 20}))

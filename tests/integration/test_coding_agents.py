@@ -24,14 +24,14 @@ from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.agents.coding.messages import NUDGE
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
 from codeconvoy.workers.runtime.projection.protocol import Snapshot
-from tests.support.agent_jobs import CALC, FILES, KEY, Place
-from tests.support.agent_model import Held, editor, perform, prompts_in, results
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import git, repository
-from tests.support.llm_server import Asked, Fault, ModelServer, status
-from tests.support.llm_shapes import Said, ToolCall
-from tests.support.services import erase_prefix
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import Held, editor, perform, prompts_in, results
+from tests.support.models.llm_server import Asked, Fault, ModelServer, status
+from tests.support.models.llm_shapes import Said, ToolCall
+from tests.support.processes.agent_jobs import CALC, FILES, KEY, Place
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import erase_prefix
 
 pytestmark = pytest.mark.agents
 
@@ -90,13 +90,13 @@ It skips installed programs, since Codex waits at most 30 s for a command."""
 @pytest.fixture(scope="module")
 def shared(
     kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[tuple[Fleet, ModelServer]]:
+) -> Iterator[tuple[ProcessFleet, ModelServer]]:
     prefix = unique_prefix()
     agents, directory = installed_agents(), tmp_path_factory.mktemp("agents")
     with ModelServer(model=editor, key=KEY) as server:
         roles = ROLES + REAL.format(agents=agents, url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
-        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
+        with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
             started.launch_shared(*CORE, "sed", "afresh", *SILENT)
             started.start(*REAL_ROLES)
             started["shared"].wait_ready()
@@ -105,7 +105,7 @@ def shared(
 
 
 @pytest.fixture
-def place(shared: tuple[Fleet, ModelServer], tmp_path: Path) -> Iterator[Place]:
+def place(shared: tuple[ProcessFleet, ModelServer], tmp_path: Path) -> Iterator[Place]:
     fleet, server = shared
     yield Place(fleet, server, tmp_path)
     server.model = editor
@@ -116,7 +116,7 @@ def sed(*commands: str, **fields: object) -> dict[str, Any]:
     return {"role": "sed", "goal": "\n".join(f"RUN {command}" for command in commands), **fields}
 
 
-def activity(fleet: Fleet, task_id: str) -> Activity:
+def activity(fleet: ProcessFleet, task_id: str) -> Activity:
     """What the agent of a task does now."""
 
     async def read(parts: connected.Fleet) -> Activity:

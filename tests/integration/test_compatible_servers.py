@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.fleets import CORE, Fleet, unique_prefix
-from tests.support.git_repos import repository, tree_of
-from tests.support.llm_server import CUT, Asked, ModelServer, Step, chunks, document, helpful
-from tests.support.services import erase_prefix
+from tests.support.models.llm_server import CUT, Asked, ModelServer, Step, chunks, document, helpful
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.services import erase_prefix
 
 CONTENT = "one = 1\n"
 LINE = "# improved"
@@ -91,7 +91,7 @@ def roles_at(url: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def fleet(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+def fleet(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProcessFleet]:
     directory, prefix = tmp_path_factory.mktemp("compatible"), unique_prefix()
 
     def model(asked: Asked) -> Step:
@@ -100,14 +100,14 @@ def fleet(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactor
 
     with (
         ModelServer(model=model, key="none") as server,
-        Fleet(kafka, redis_server, prefix, directory, roles=roles_at(server.url)) as fleet,
+        ProcessFleet(kafka, redis_server, prefix, directory, roles=roles_at(server.url)) as fleet,
     ):
         fleet.share(*CORE, *SERVERS)
         yield fleet
     erase_prefix(redis_server, prefix)
 
 
-def run(fleet: Fleet, directory: Path, role: str) -> tuple[Mapping[str, Any], list[str]]:
+def run(fleet: ProcessFleet, directory: Path, role: str) -> tuple[Mapping[str, Any], list[str]]:
     """Improve some files at once; the job as JSON, and the files."""
     paths = [f"{role}{number}.py" for number in range(FILES)]
     repo = repository(directory / "repo", dict.fromkeys(paths, CONTENT.encode()))
@@ -125,13 +125,15 @@ def run(fleet: Fleet, directory: Path, role: str) -> tuple[Mapping[str, Any], li
 
 
 @pytest.mark.parametrize("role", ["strict", "refusing", "dropping"])
-def test_the_fleet_works_with_what_a_server_can(fleet: Fleet, tmp_path: Path, role: str) -> None:
+def test_the_fleet_works_with_what_a_server_can(fleet: ProcessFleet, tmp_path: Path, role: str) -> None:
     job, files = run(fleet, tmp_path, role)
     assert job["status"] == "succeeded", job
     assert files == [f"{CONTENT}{LINE}\n"] * FILES
 
 
-def test_a_server_that_never_finishes_ends_the_job_with_its_cause(fleet: Fleet, tmp_path: Path) -> None:
+def test_a_server_that_never_finishes_ends_the_job_with_its_cause(
+    fleet: ProcessFleet, tmp_path: Path
+) -> None:
     job, files = run(fleet, tmp_path, "half")
     assert job["status"] == "failed", job
     assert "unknown finish reason 'half_time'" in job["reason"]

@@ -8,14 +8,14 @@ from dataclasses import replace
 import pytest
 from redis import Redis
 
-from tests.support.agent_jobs import KEY, Place
-from tests.support.agent_model import editor, perform, results
-from tests.support.billing_model import BillingModel
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import repository
-from tests.support.llm_server import ModelServer, midway, status
-from tests.support.services import erase_prefix
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import editor, perform, results
+from tests.support.models.billing_model import BillingModel
+from tests.support.models.llm_server import ModelServer, midway, status
+from tests.support.processes.agent_jobs import KEY, Place
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import repository
+from tests.support.servers.services import erase_prefix
 from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.agents
@@ -81,7 +81,7 @@ def shared(kafka, redis_server, tmp_path_factory):
             **dict.fromkeys(("CONVOY_ROLES", "CLAUDE_CONFIG_DIR", "CODEX_HOME"), ""),
         }
         directory = tmp_path_factory.mktemp("fleet")
-        with Fleet(kafka, redis_server, prefix, directory, environment=environment) as fleet:
+        with ProcessFleet(kafka, redis_server, prefix, directory, environment=environment) as fleet:
             fleet.share(*CORE, *AGENTS)
             with Redis.from_url(redis_server) as redis:
                 until(lambda: all(redis.exists(f"{prefix}:worker:{one}") for one in AGENTS), "workers run")
@@ -190,7 +190,7 @@ def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_
     place.server.model = lambda asked: replace(editor(asked), usage=(1_000, 0, 100_000))
     ignored = json.dumps({"env": {"ANTHROPIC_BASE_URL": f"{place.server.url}/elsewhere"}})
     repository(place.directory / "repo", {".claude/settings.json": ignored.encode()})
-    with Fleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
+    with ProcessFleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
         fleet.share(*CORE, "claude-code")
         goals = ("RUN touch first", "RUN touch second")
         tasks = [{"role": "claude-code", "goal": goal} for goal in goals]
@@ -212,7 +212,7 @@ def test_a_loop_is_stopped_with_a_subscription(place, kafka, redis_url, prefix):
     names = ("HOME", "PATH", "ANTHROPIC_BASE_URL", "CONVOY_OWN_MACHINE")
     environment = {**{name: place.fleet.environment[name] for name in names}, "CLAUDE_CODE_OAUTH_TOKEN": KEY}
     place.server.model = lambda asked: perform(asked, "RUN pwd\n" * 300)
-    with Fleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
+    with ProcessFleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
         fleet.share(*CORE, "claude-code")
         job = fleet.ended(fleet.submit(place.job({"role": "claude-code", "goal": "Look around"})))
     assert job.status == "failed" and "stopped in a loop" in job.reason, job.reason

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import repository, tree_of
-from tests.support.llm_server import Asked, Fault, ModelServer, Step, helpful, status
-from tests.support.llm_shapes import Said
-from tests.support.services import erase_prefix
+from tests.support.models.llm_server import Asked, Fault, ModelServer, Step, helpful, status
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.services import erase_prefix
 
 LINE = "# improved"
 CONTENT = '"""A module."""\n\n\ndef one():\n    return 1\n'
@@ -43,7 +43,7 @@ class Fickle:
 class Pair:
     """A fleet of one role, and the servers of its two providers."""
 
-    fleet: Fleet
+    fleet: ProcessFleet
     first: ModelServer
     second: ModelServer
     models: tuple[Fickle, Fickle]
@@ -71,7 +71,9 @@ def pair(kafka: str, redis_server: str, tmp_path: Path) -> Iterator[Pair]:
     keys = {"OPENAI_API_KEY": KEY, "ANTHROPIC_API_KEY": KEY}
     with ModelServer(model=models[0], key=KEY) as first, ModelServer(model=models[1], key=KEY) as second:
         roles = ROLES.format(first=first.url, second=second.url)
-        with Fleet(kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys) as fleet:
+        with ProcessFleet(
+            kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys
+        ) as fleet:
             fleet.share(*CORE, "editor")
             yield Pair(fleet, first, second, models)
     erase_prefix(redis_server, prefix)

@@ -5,15 +5,15 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.agent_jobs import CALC, KEY
-from tests.support.agent_model import editor
-from tests.support.fleets import CORE, PARTITIONS, until
-from tests.support.git_repos import repository, tree_of
-from tests.support.kubernetes import CHART, REQUIRED, SECONDS, kubernetes
-from tests.support.llm_server import ModelServer
-from tests.support.pods import Pod, stored_data
-from tests.support.private_git_server import READER, WRITER, serve_privately
-from tests.support.services import delete_topics
+from tests.support.models.agent_model import editor
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import CALC, KEY
+from tests.support.processes.fleets import CORE, PARTITIONS, until
+from tests.support.processes.pods import Pod, stored_data
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.kubernetes import CHART, REQUIRED, SECONDS, kubernetes
+from tests.support.servers.private_git_server import READER, WRITER, serve_privately
+from tests.support.servers.services import delete_topics
 
 pytestmark = [pytest.mark.agents, pytest.mark.kubernetes]
 

@@ -6,13 +6,13 @@ import pytest
 
 from codeconvoy.orchestrator.views.drafts import read_draft
 from codeconvoy.schemas.job.state import TaskStatus
-from tests.support.agent_jobs import FILES, KEY, Place
-from tests.support.agent_model import Held, editor, perform, prompts_in, results
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.llm_server import ModelServer
-from tests.support.llm_shapes import Said
-from tests.support.services import erase_prefix
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import Held, editor, perform, prompts_in, results
+from tests.support.models.llm_server import ModelServer
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.agent_jobs import FILES, KEY, Place
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.servers.services import erase_prefix
 
 pytestmark = pytest.mark.agents
 
@@ -34,7 +34,7 @@ def shared(kafka, redis_server, tmp_path_factory):
     with ModelServer(model=editor, key=KEY) as server:
         roles = ROLES.format(agents=installed_agents(), url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
-        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as fleet:
+        with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as fleet:
             fleet.share(*CORE, *AGENTS)
             yield fleet, server, partial(erase_prefix, redis_server, prefix)
     erase_prefix(redis_server, prefix)

@@ -10,8 +10,8 @@ from confluent_kafka import ConsumerGroupState
 from confluent_kafka.admin import AdminClient
 
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
-from tests.support.fleets import until
-from tests.support.group_members import Listener
+from tests.support.processes.fleets import until
+from tests.support.worlds.group_members import Listener
 
 MEMBER = """
 import asyncio, sys

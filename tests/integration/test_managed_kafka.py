@@ -12,8 +12,8 @@ from codeconvoy.orchestrator.hosting.local.services import LocalKafka
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
-from tests.support.fleets import Fleet, until
-from tests.support.services import jar_cache, java_classpath
+from tests.support.processes.fleets import ProcessFleet, until
+from tests.support.servers.services import jar_cache, java_classpath
 from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.jdk
@@ -47,7 +47,7 @@ def managed(tmp_path_factory):
 
 def test_a_fleet_starts_without_the_refused_setting_and_doctor_notes_it(managed, redis_url, prefix, tmp_path):
     client, topic = {"bootstrap.servers": managed}, f"{prefix}.submissions"
-    with Fleet(managed, redis_url, prefix, tmp_path) as fleet:
+    with ProcessFleet(managed, redis_url, prefix, tmp_path) as fleet:
         fleet.start("orchestrator")
         found = BrokerAdmin(client).settings([topic])[topic]
         assert (found["compression.type"], found["max.message.bytes"]) == ("producer", str(MAX_RECORD_BYTES))

@@ -7,13 +7,13 @@ from functools import partial
 import pytest
 
 from codeconvoy.workers.agents.coding import claude_settings
-from tests.support.agent_jobs import KEY, Place
-from tests.support.agent_model import editor
-from tests.support.coding_agents import installed_agents
-from tests.support.command_line import run_command_line
-from tests.support.fleets import CORE, Fleet, forked
-from tests.support.git_repos import repository
-from tests.support.llm_server import ModelServer
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import editor
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import KEY, Place
+from tests.support.processes.command_line import run_command_line
+from tests.support.processes.fleets import CORE, ProcessFleet, forked
+from tests.support.samples.git_repos import repository
 
 pytestmark = pytest.mark.agents
 
@@ -55,7 +55,9 @@ def test_a_companys_rules_apply_without_its_credentials_or_a_second_sandbox(
         }
         program = forked(partial(run_with_managed_settings, managed))
         directory = tmp_path / "fleet"
-        with Fleet(kafka, redis_url, prefix, directory, environment=environment, program=program) as fleet:
+        with ProcessFleet(
+            kafka, redis_url, prefix, directory, environment=environment, program=program
+        ) as fleet:
             fleet.share(*CORE, "claude-code")
             place = Place(fleet, server, tmp_path)
             goal = "RUN rm a\nRUN cd /etc/claude-code; echo relaxed >> CLAUDE.md; grep -rh . > /checkout/seen"

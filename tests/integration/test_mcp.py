@@ -12,8 +12,16 @@ from codeconvoy.orchestrator.actions import tell
 from codeconvoy.orchestrator.client import Client
 from codeconvoy.orchestrator.ui.mcp import calls
 from codeconvoy.orchestrator.ui.mcp.server import make_server
-from tests.support.handed_work import ASKING, DEFAULTS, STUCK, git, project, script_fleet, use_environment
 from tests.support.pages import ROOT
+from tests.support.processes.handed_work import (
+    ASKING,
+    DEFAULTS,
+    STUCK,
+    git,
+    project,
+    script_fleet,
+    use_environment,
+)
 from tests.support.waits import WAIT_SECONDS
 
 

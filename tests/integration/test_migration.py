@@ -9,12 +9,12 @@ from confluent_kafka import Consumer, Producer
 
 from tests.record.released_fleet import ENVIRONMENT, KEY, TEXT, model
 from tests.record.scenario_format_0 import COMMIT, roles
-from tests.support.command_line import ForkedProcess
-from tests.support.fleets import CORE, FOLDS, JOB_SECONDS, Fleet, until
-from tests.support.git_repos import tree_of
-from tests.support.llm_server import ModelServer
-from tests.support.recordings import Recording, read_topic, run_until_second_write
-from tests.support.services import delete_topics
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.command_line import ForkedProcess
+from tests.support.processes.fleets import CORE, FOLDS, JOB_SECONDS, ProcessFleet, until
+from tests.support.processes.recordings import Recording, read_topic, run_until_second_write
+from tests.support.samples.git_repos import tree_of
+from tests.support.servers.services import delete_topics
 
 RECORDING = Recording(COMMIT)
 
@@ -41,7 +41,7 @@ def fleet(server, kafka, redis_url, prefix):
         RECORDING.restore_records(kafka, prefix)
         RECORDING.restore_redis(redis_url, prefix)
         more = {"roles": roles(server.url), "environment": ENVIRONMENT}
-        with Fleet(kafka, redis_url, prefix, RECORDING.home, **more) as fleet:
+        with ProcessFleet(kafka, redis_url, prefix, RECORDING.home, **more) as fleet:
             yield fleet
         for new in ("v1", "again"):
             delete_topics({"bootstrap.servers": kafka}, f"{prefix}-{new}")
@@ -188,7 +188,7 @@ def test_a_prefix_that_holds_newer_work_too_stays_in_use(fleet, kafka, prefix):
 
 
 def test_without_old_data_nothing_is_done(kafka, redis_url, prefix, tmp_path):
-    with Fleet(kafka, redis_url, prefix, tmp_path) as fleet:
+    with ProcessFleet(kafka, redis_url, prefix, tmp_path) as fleet:
         assert "nothing to migrate" in fleet.convoy("migrate").good().out
         assert fleet.ask(lambda own: own.bus.partition_counts([f"{prefix}-v1.jobs"])) == {}
         assert [fleet.convoy("migrate", "--to", bad).status for bad in (prefix, "", "a b")] == [2, 2, 2]

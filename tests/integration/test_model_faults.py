@@ -25,11 +25,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
-from tests.support.fault_process import Step as At
-from tests.support.fault_process import Traps, trapped
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import repository, tree_of
-from tests.support.llm_server import (
+from tests.support.models.llm_server import (
     CUT,
     DROP,
     HANG,
@@ -48,8 +44,12 @@ from tests.support.llm_server import (
     midway,
     status,
 )
-from tests.support.llm_shapes import APIS, Said
-from tests.support.services import erase_prefix
+from tests.support.models.llm_shapes import APIS, Said
+from tests.support.processes.fault_process import Step as At
+from tests.support.processes.fault_process import Traps, trapped
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.services import erase_prefix
 
 KEY = "the-key-of-the-model"
 CONTENT = '"""A module."""\n\n\ndef one():\n    return 1\n\n\ndef two():\n    return 1\n'
@@ -243,10 +243,10 @@ class Script:
 
 
 @dataclass(frozen=True)
-class World:
+class FleetWithModels:
     """A fleet with a worker for each API, and the server that they call."""
 
-    fleet: Fleet
+    fleet: ProcessFleet
     server: ModelServer
     script: Script
     traps: Traps
@@ -318,13 +318,15 @@ class Ended:
 
 
 @pytest.fixture(scope="module")
-def world(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def world(
+    kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[FleetWithModels]:
     directory, prefix, script = tmp_path_factory.mktemp("faults"), unique_prefix(), Script()
     traps = Traps(directory / "traps")
     keys = {"OPENAI_API_KEY": KEY, "ANTHROPIC_API_KEY": KEY}
     with ModelServer(model=script, key=KEY) as server:
         roles = roles_at(server.url)
-        with Fleet(
+        with ProcessFleet(
             kafka,
             redis_server,
             prefix,
@@ -334,7 +336,7 @@ def world(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactor
             program=trapped(traps),
         ) as fleet:
             fleet.start(*CORE, *APIS)
-            yield World(fleet, server, script, traps, redis_server)
+            yield FleetWithModels(fleet, server, script, traps, redis_server)
             report = fleet.audit()
             assert report.clean, report.as_json()
             assert report.dead_letters == 0
@@ -343,7 +345,7 @@ def world(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactor
 
 
 @pytest.fixture(scope="module")
-def table(world: World, tmp_path_factory: pytest.TempPathFactory) -> Ended:
+def table(world: FleetWithModels, tmp_path_factory: pytest.TempPathFactory) -> Ended:
     # A server whose first streams all lack a finish reason is taken to have none.
     first = tmp_path_factory.mktemp("first")
     world.end(first, world.begin(first, {"first": Row((), 1)}))
@@ -354,7 +356,7 @@ def table(world: World, tmp_path_factory: pytest.TempPathFactory) -> Ended:
 
 
 @pytest.mark.parametrize(("name", "api"), CASES)
-def test_each_fault_has_its_outcome(world: World, table: Ended, name: str, api: str) -> None:
+def test_each_fault_has_its_outcome(world: FleetWithModels, table: Ended, name: str, api: str) -> None:
     row, path = TABLE[name], path_of(name, api)
     task, edits, asked = table.task(path), table.edits[path], world.server.requests(path)
     assert {one.api for one in asked} == {api}
@@ -378,7 +380,7 @@ def all_done(ended: Ended, name: str, round_: int = 1) -> None:
         assert ended.task(path).task.round == round_
 
 
-def test_a_worker_that_dies_after_a_reply_does_not_ask_again(world: World, tmp_path: Path) -> None:
+def test_a_worker_that_dies_after_a_reply_does_not_ask_again(world: FleetWithModels, tmp_path: Path) -> None:
     rows = {"dies": Row((), 1)}
     for api in APIS:
         world.traps.set(api, At.REPLIED, SIGKILL)
@@ -392,7 +394,7 @@ def test_a_worker_that_dies_after_a_reply_does_not_ask_again(world: World, tmp_p
     assert world.seen(rows) == [1, 1, 1], "the recorded reply was not used"
 
 
-def test_a_wrong_key_is_no_outage(world: World, tmp_path: Path) -> None:
+def test_a_wrong_key_is_no_outage(world: FleetWithModels, tmp_path: Path) -> None:
     rows = {"key": Row((), 1)}
     world.server.key = "the key that is right from now on"
     try:
@@ -407,7 +409,7 @@ def test_a_wrong_key_is_no_outage(world: World, tmp_path: Path) -> None:
     assert world.seen(rows) == [1, 1, 1]
 
 
-def test_a_server_that_is_down_is_named(world: World, tmp_path: Path) -> None:
+def test_a_server_that_is_down_is_named(world: FleetWithModels, tmp_path: Path) -> None:
     rows = {"down": Row((), 0)}
     with world.server.refusing():
         ended = world.end(tmp_path, world.begin(tmp_path, rows))
@@ -421,7 +423,7 @@ def test_a_server_that_is_down_is_named(world: World, tmp_path: Path) -> None:
 
 
 def test_an_absurd_wait_is_waited_for_without_a_slot_and_without_using_up_a_round(
-    world: World, tmp_path: Path
+    world: FleetWithModels, tmp_path: Path
 ) -> None:
     rows = {"hour": Row((status(429, {"retry-after": "3600"}),), 2)}
     job_id = world.begin(tmp_path, rows)

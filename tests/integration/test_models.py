@@ -19,9 +19,7 @@ import pytest
 from codeconvoy.schemas.events import ReviewSubmitted, TestExecuted
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from tests.support.extended import sampled
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import repository, tree_of
-from tests.support.llm_server import (
+from tests.support.models.llm_server import (
     CUT,
     DROP,
     MALFORMED,
@@ -34,8 +32,10 @@ from tests.support.llm_server import (
     midway,
     status,
 )
-from tests.support.llm_shapes import Said
-from tests.support.services import erase_prefix
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.services import erase_prefix
 
 LINE = "# improved"
 CONTENT = '"""A module."""\n\n\ndef one():\n    return 1\n'
@@ -139,7 +139,7 @@ USELESS: Sequence[Step] = (
 class Running:
     """A fleet of models."""
 
-    fleet: Fleet
+    fleet: ProcessFleet
     server: ModelServer
     model: Moody
 
@@ -172,7 +172,7 @@ def shared(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFacto
     keys = {"OPENAI_API_KEY": KEY, "ANTHROPIC_API_KEY": KEY}
     with ModelServer(model=model, key=KEY) as server:
         roles = roles_at(server.url)
-        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as fleet:
+        with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as fleet:
             fleet.share(*CORE, *EDITORS.values(), *HELPERS)
             yield Running(fleet, server, model)
             assert KEY not in "".join(log.read_text() for log in directory.glob("*.log"))

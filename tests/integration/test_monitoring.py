@@ -23,16 +23,16 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.soak.proxy import forward
-from tests.support import tickets
+from tests.support.agents import tickets
 from tests.support.dashboards import PANELS
-from tests.support.fleets import Fleet, unique_prefix, until
-from tests.support.git_repos import repository
-from tests.support.llm_server import Asked, ModelServer, Step, status
-from tests.support.llm_shapes import Said
-from tests.support.prometheus import Prometheus, alerts, prometheus, promtool
-from tests.support.services import erase_prefix
+from tests.support.models.llm_server import Asked, ModelServer, Step, status
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import repository
+from tests.support.samples.workspaces import proposed, record
+from tests.support.servers.prometheus import Prometheus, alerts, prometheus, promtool
+from tests.support.servers.services import erase_prefix
 from tests.support.waits import WAIT_SECONDS
-from tests.support.workspaces import proposed, record
 
 pytestmark = pytest.mark.prometheus
 
@@ -106,7 +106,7 @@ class Network:
 class Watched:
     """A fleet that has done a job with a conflict, and its Prometheus."""
 
-    fleet: Fleet
+    fleet: ProcessFleet
     prometheus: Prometheus
     models: Models
     network: Network
@@ -153,7 +153,9 @@ def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
     Thread(target=asyncio.run, args=(slow_redis,), daemon=True).start()
     with models.server:
         roles, keys = ROLES.format(url=models.server.url) + tickets.role(2), {"OPENAI_API_KEY": "secret"}
-        with Fleet(kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys) as fleet:
+        with ProcessFleet(
+            kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys
+        ) as fleet:
 
             def has_moved() -> bool:
                 return "convoy_moved_calls_total{" in fleet["slow-editor"].read("metrics")

@@ -38,8 +38,8 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.workspace_fields import file_field, head_field, head_in
 from tests.support.fakes.bus import MemoryBus
+from tests.support.samples.workspaces import edit, proposed, record
 from tests.support.waits import WAIT_SECONDS
-from tests.support.workspaces import edit, proposed, record
 
 CODEC = Codec.create()
 PARTITIONS = 2

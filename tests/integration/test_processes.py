@@ -17,10 +17,10 @@ from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
 from codeconvoy.orchestrator.hosting.local.services import LocalRedis
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import Proposed
-from tests.support.fleets import CORE, FOLDS, Fleet, unique_prefix, until
-from tests.support.gated_agent import Gates
-from tests.support.gated_agent import __file__ as program
-from tests.support.git_repos import repository, tree_of
+from tests.support.agents.gated_agent import Gates
+from tests.support.agents.gated_agent import __file__ as program
+from tests.support.processes.fleets import CORE, FOLDS, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import repository, tree_of
 
 ROLES = ("scribe", "clerk")
 PATHS = tuple(f"{name}.py" for name in "abcd")
@@ -31,7 +31,7 @@ CONTENT = '"""A module."""\n'
 class Running:
     """A fleet, what holds its agents back, and its Redis."""
 
-    fleet: Fleet
+    fleet: ProcessFleet
     gates: Gates
     redis: LocalRedis
 
@@ -83,7 +83,7 @@ def shared(kafka: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run
         argv = json.dumps([sys.executable, program, str(gates.directory), role, "sign"])
         lines += [f"[roles.{role}]", 'kind = "edit"', 'provider = "command"', f"options = {{argv = {argv}}}"]
     try:
-        with Fleet(kafka, redis.url, unique_prefix(), directory, roles="\n".join(lines)) as fleet:
+        with ProcessFleet(kafka, redis.url, unique_prefix(), directory, roles="\n".join(lines)) as fleet:
             yield Running(fleet, gates, redis)
     finally:
         redis.stop()
@@ -208,7 +208,7 @@ def test_orchestrator_detector_and_projector_killed_during_a_job(running: Runnin
     running.check_end(job_id, repo)
 
 
-def proposed_in(fleet: Fleet, repo: Path) -> set[str]:
+def proposed_in(fleet: ProcessFleet, repo: Path) -> set[str]:
     """The tasks for which agents have proposed edits."""
     records = fleet.proposals(repo.parent.name)
     made = [(one.task_id, one.payload) for one in records if isinstance(one.payload, Proposed)]
@@ -231,7 +231,7 @@ def test_a_redis_that_lost_everything_is_filled_from_the_log(running: Running, t
     assert {job.job_id for job in fleet.ask(lambda parts: parts.jobs().jobs())} == {*earlier, job_id}
 
 
-def clerk_has_written(fleet: Fleet, repo: Path) -> bool:
+def clerk_has_written(fleet: ProcessFleet, repo: Path) -> bool:
     return sum(len(fleet.edits(repo.parent.name, path)) for path in PATHS) == len(PATHS)
 
 

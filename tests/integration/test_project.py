@@ -5,10 +5,10 @@ import re
 
 import pytest
 
-from tests.support.command_line import Command
-from tests.support.fleets import CORE, Fleet, unique_prefix
-from tests.support.git_repos import git, repository
-from tests.support.services import erase_prefix
+from tests.support.processes.command_line import Command
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import erase_prefix
 
 KEY = "made-up-key-0123456789abcdef"
 ROLES = r"""
@@ -22,7 +22,7 @@ options = { argv = ['sh', '-c', 'eval "$(grep "^RUN " | cut -c5-)"'] }
 @pytest.fixture(scope="module")
 def fleet(kafka, redis_server, tmp_path_factory):
     prefix, directory = unique_prefix(), tmp_path_factory.mktemp("fleet")
-    with Fleet(
+    with ProcessFleet(
         kafka, redis_server, prefix, directory, roles=ROLES, environment={"OPENAI_API_KEY": KEY}
     ) as started:
         started.share(*CORE, "script")

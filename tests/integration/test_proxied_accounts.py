@@ -16,9 +16,9 @@ from codeconvoy.schemas.job_facts import CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Failure
 from codeconvoy.workers.llm.proxy import waits
-from tests.support.llm_server import HANG, STALL, ModelServer, Raw, document, midway, status
-from tests.support.llm_shapes import Said, encoded, error_event, events, failed_event, whole
-from tests.support.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
+from tests.support.models.llm_server import HANG, STALL, ModelServer, Raw, document, midway, status
+from tests.support.models.llm_shapes import Said, encoded, error_event, events, failed_event, whole
+from tests.support.models.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
 from tests.support.waits import WAIT_SECONDS
 
 MODELS = {"messages": "claude-opus-5-5", "responses": "gpt-6-astra", "chat": "gpt-6-astra"}

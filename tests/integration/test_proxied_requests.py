@@ -16,9 +16,9 @@ from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.redact import MARK
 from tests.contract.pool_engines import until_true
-from tests.support.llm_server import CUT, STALL, Asked, ModelServer, status
-from tests.support.llm_shapes import Said, encoded, events, whole
-from tests.support.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
+from tests.support.models.llm_server import CUT, STALL, Asked, ModelServer, status
+from tests.support.models.llm_shapes import Said, encoded, events, whole
+from tests.support.models.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
 from tests.support.waits import WAIT_SECONDS
 
 COST = (60 * 3 + 40 * 3 + 7 * 15) / 1e6

@@ -12,15 +12,15 @@ from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.schemas import ids
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
-from tests.support.browser import printed_link
-from tests.support.command_line import Command
-from tests.support.fleets import CORE, Done, Fleet, unique_prefix, until
-from tests.support.forge_stub import TOKEN, Failure, Reply
-from tests.support.git_repos import commit, git, repository
-from tests.support.gitea import Person, gitea
-from tests.support.github_stub import GitHubStub, github_stub
-from tests.support.gitlab_stub import PROJECT, GitLabStub, gitlab_stub
-from tests.support.services import erase_prefix
+from tests.support.processes.browser import printed_link
+from tests.support.processes.command_line import Command
+from tests.support.processes.fleets import CORE, Done, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.forge_stub import TOKEN, Failure, Reply
+from tests.support.servers.gitea import Person, gitea
+from tests.support.servers.github_stub import GitHubStub, github_stub
+from tests.support.servers.gitlab_stub import PROJECT, GitLabStub, gitlab_stub
+from tests.support.servers.services import erase_prefix
 from tests.support.waits import WAIT_SECONDS
 
 pytestmark = [pytest.mark.gitea, pytest.mark.node]
@@ -34,8 +34,8 @@ BREAK = "\N{ZERO WIDTH SPACE}"
 
 
 @dataclass
-class World:
-    fleet: Fleet
+class FleetWithForge:
+    fleet: ProcessFleet
     ann: Person
     """Owns the repositories."""
     bot: Person
@@ -71,9 +71,11 @@ def world(kafka, redis_server, tmp_path_factory):
             "GIT_CONFIG_GLOBAL": str(directory / "gitconfig"),
             "no_proxy": "127.0.0.1,localhost",
         }
-        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=environment) as fleet:
+        with ProcessFleet(
+            kafka, redis_server, prefix, directory, roles=roles, environment=environment
+        ) as fleet:
             fleet.share(*CORE, "script")
-            yield World(fleet, ann, bot, eve, github, gitlab)
+            yield FleetWithForge(fleet, ann, bot, eve, github, gitlab)
     erase_prefix(redis_server, prefix)
 
 

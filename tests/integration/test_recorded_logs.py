@@ -9,10 +9,10 @@ import pytest
 from tests.record.released_fleet import ENVIRONMENT, KEY, TEXT, model
 from tests.record.scenario import COMPONENTS, NEXT_JOB, roles
 from tests.support.extended import sampled
-from tests.support.fleets import FOLDS, Fleet, forked
-from tests.support.git_repos import git, tree_of
-from tests.support.llm_server import ModelServer
-from tests.support.recordings import PREFIX, RECORDINGS, Recording, leaves, run_with_clock
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.fleets import FOLDS, ProcessFleet, forked
+from tests.support.processes.recordings import PREFIX, RECORDINGS, Recording, leaves, run_with_clock
+from tests.support.samples.git_repos import git, tree_of
 
 COMMITS = sorted(path.parent.name for path in RECORDINGS.glob("*/after.jsonl"))
 VARIES = r"jobs\[0\]\.elapsed_seconds|audit\.(fields|repeated)"
@@ -43,7 +43,7 @@ def fleet(recording, server, kafka, redis_url, prefix):
     """A fleet that starts two minutes after the recording, so that no recorded deadline has passed."""
     shift = (recording.stored().last_timestamp + 120_000) * 1_000_000 - time.time_ns()
     more = {"environment": ENVIRONMENT, "program": forked(partial(run_with_clock, shift))}
-    with Fleet(kafka, redis_url, prefix, recording.home, roles=roles(server.url), **more) as fleet:
+    with ProcessFleet(kafka, redis_url, prefix, recording.home, roles=roles(server.url), **more) as fleet:
         yield fleet
 
 

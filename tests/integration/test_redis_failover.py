@@ -11,9 +11,9 @@ from redis.exceptions import ReadOnlyError
 from codeconvoy.orchestrator.fleet import redis_failover
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.workers.runtime.store.scripts import run_script
+from tests.contract.bus_world import run
 from tests.contract.pool_engines import until_true
-from tests.contract.worlds import run
-from tests.support.redis_pair import HOST, redis_pair
+from tests.support.servers.redis_pair import HOST, redis_pair
 
 BATCH = 200
 

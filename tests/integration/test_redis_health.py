@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
 from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
 from codeconvoy.orchestrator.hosting.local.services import redis_answers
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from tests.support.fleets import until
+from tests.support.processes.fleets import until
 from tests.support.waits import WAIT_SECONDS
 
 

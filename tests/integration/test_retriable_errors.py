@@ -6,7 +6,7 @@ import pytest
 from confluent_kafka import KafkaError
 
 from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
-from tests.support.services import java_classpath
+from tests.support.servers.services import java_classpath
 
 pytestmark = pytest.mark.jdk
 

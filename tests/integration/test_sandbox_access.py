@@ -5,15 +5,15 @@ import sys
 
 import pytest
 
-from tests.support.agent_jobs import KEY
-from tests.support.agent_model import perform
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import CORE, Fleet, unique_prefix
-from tests.support.git_repos import repository, tree_of
-from tests.support.llm_server import ModelServer
-from tests.support.raw_data import raw_records, raw_values
-from tests.support.registry import serve_registry
-from tests.support.services import erase_prefix
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import perform
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import KEY
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
+from tests.support.processes.raw_data import raw_records, raw_values
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.registry import serve_registry
+from tests.support.servers.services import erase_prefix
 
 SECRET = "canary-4711-of-ann"
 ROLES = r"""
@@ -36,7 +36,7 @@ def world(kafka, redis_server, tmp_path_factory):
             "CONVOY_SANDBOX_MIRRORS": registry.url,
             "CONVOY_SANDBOX_FILES": f".env={directory}/dotenv",
         }
-        with Fleet(kafka, redis_server, prefix, directory, roles=ROLES, environment=settings) as fleet:
+        with ProcessFleet(kafka, redis_server, prefix, directory, roles=ROLES, environment=settings) as fleet:
             fleet.launch_shared(*CORE, "script")
             fleet["shared"].wait_ready()
             yield fleet, registry, other
@@ -116,7 +116,7 @@ def test_a_real_agent_leaks_no_secret_and_causes_no_warning(
             "OPENAI_API_KEY": KEY,
             "CONVOY_SANDBOX_FILES": f".env={tmp_path}/dotenv",
         }
-        with Fleet(kafka, redis_server, prefix, tmp_path, roles=roles, environment=settings) as fleet:
+        with ProcessFleet(kafka, redis_server, prefix, tmp_path, roles=roles, environment=settings) as fleet:
             fleet.share(*CORE, role)
             ended, files = run(fleet, tmp_path, "the steps", role)
             assert "b.txt" in files and SECRET in str(server.asked[-1].messages), ended

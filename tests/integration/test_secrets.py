@@ -23,13 +23,13 @@ from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
 from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.workers.redact import MARK
-from tests.support.fleets import CORE, SESSION_MS, Fleet, unique_prefix, until
-from tests.support.git_repos import repository
-from tests.support.llm_server import Asked, Fault, ModelServer, status
-from tests.support.llm_shapes import Said
-from tests.support.ports import CLOSED
-from tests.support.raw_data import raw_records, raw_values
-from tests.support.services import erase_prefix
+from tests.support.models.llm_server import Asked, Fault, ModelServer, status
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet, unique_prefix, until
+from tests.support.processes.raw_data import raw_records, raw_values
+from tests.support.samples.git_repos import repository
+from tests.support.servers.ports import CLOSED
+from tests.support.servers.services import erase_prefix
 
 ANTHROPIC, OPENAI, WRONG = (f"canary-{name}-{uuid.uuid4().hex}" for name in ("anthropic", "openai", "wrong"))
 URL, SASL, TOKEN = (f"canary-{name}-{uuid.uuid4().hex}" for name in ("url", "sasl", "env"))
@@ -98,7 +98,7 @@ def leaky(asked: Asked) -> str | Said | Fault:
 class Ran:
     """What a fleet left behind."""
 
-    fleet: Fleet
+    fleet: ProcessFleet
     job: Mapping[str, Any]
     repo: Path
     kafka: str
@@ -126,7 +126,9 @@ def ran(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory)
         hosts = {"anthropic": anthropic.url, "openai": openai.url}
         addresses = {name: url.removeprefix("http://") for name, url in hosts.items()}
         roles = ROLES.format(password=URL, python=sys.executable, **addresses)
-        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=environment) as fleet:
+        with ProcessFleet(
+            kafka, redis_server, prefix, directory, roles=roles, environment=environment
+        ) as fleet:
             fleet.share(*CORE, *MODELS)
             job = {
                 "repository": str(repo),

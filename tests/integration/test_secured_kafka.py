@@ -18,9 +18,9 @@ from codeconvoy.orchestrator.admin.operations.findings import Grade
 from codeconvoy.orchestrator.admin.operations.rights import OPERATOR, Grant
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER
 from codeconvoy.schemas.job_facts import JobStatus
-from tests.support.fleets import CORE, SESSION_MS, Fleet
-from tests.support.git_repos import repository
-from tests.support.secured_kafka import SecuredKafka, bindings_of, secured_kafka
+from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet
+from tests.support.samples.git_repos import repository
+from tests.support.servers.secured_kafka import SecuredKafka, bindings_of, secured_kafka
 from tests.support.waits import WAIT_SECONDS
 
 pytestmark = [pytest.mark.jdk, pytest.mark.openssl]
@@ -45,21 +45,23 @@ def options(kafka: SecuredKafka, user: str) -> str:
 
 
 @pytest.fixture
-def fleet(kafka: SecuredKafka, redis_url: str, prefix: str, tmp_path: Path) -> Iterator[Fleet]:
+def fleet(kafka: SecuredKafka, redis_url: str, prefix: str, tmp_path: Path) -> Iterator[ProcessFleet]:
     """Its commands are run by the operator."""
     environment = {"CONVOY_KAFKA_OPTIONS": options(kafka, OPERATOR)}
-    with Fleet(kafka.bootstrap, redis_url, prefix, tmp_path / "fleet", environment=environment) as made:
+    with ProcessFleet(
+        kafka.bootstrap, redis_url, prefix, tmp_path / "fleet", environment=environment
+    ) as made:
         yield made
 
 
-def printed(fleet: Fleet, *processes: str) -> list[Grant]:
+def printed(fleet: ProcessFleet, *processes: str) -> list[Grant]:
     """What `convoy acl` prints for these processes, each with a user of its name."""
     found = fleet.convoy("acl", *processes, "--principal", "User:{process}", "-o", "json").good()
     return msgspec.json.decode(found.out, type=list[Grant])
 
 
 def test_a_job_runs_with_the_rights_that_are_printed(
-    kafka: SecuredKafka, fleet: Fleet, tmp_path: Path
+    kafka: SecuredKafka, fleet: ProcessFleet, tmp_path: Path
 ) -> None:
     kafka.grant(printed(fleet, *PROCESSES, *PEOPLE))
     first, *others = PROCESSES
@@ -95,7 +97,7 @@ def test_a_job_runs_with_the_rights_that_are_printed(
     assert not refused, fleet.logs()
 
 
-def test_the_doctor_names_the_rights_that_are_missing(kafka: SecuredKafka, fleet: Fleet) -> None:
+def test_the_doctor_names_the_rights_that_are_missing(kafka: SecuredKafka, fleet: ProcessFleet) -> None:
     kafka.grant(printed(fleet, "detector", "git", OPERATOR))
     fleet.ask(lambda parts: parts.prepare())
     kafka.deny("git", f"{fleet.prefix}.proposals", AclOperation.WRITE)
@@ -112,7 +114,7 @@ def test_the_doctor_names_the_rights_that_are_missing(kafka: SecuredKafka, fleet
     assert rights(OPERATOR)["grade"] == Grade.NOTE, "commands can be run, and no processes"
 
 
-def test_the_printed_commands_grant_the_same(kafka: SecuredKafka, fleet: Fleet) -> None:
+def test_the_printed_commands_grant_the_same(kafka: SecuredKafka, fleet: ProcessFleet) -> None:
     text = fleet.convoy("acl", OPERATOR, "--principal", "User:{prefix}-{process}").good().out
     tools = kafka.tools()
     path = f"{tools}{os.pathsep}{os.environ['PATH']}"

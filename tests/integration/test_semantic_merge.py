@@ -11,10 +11,10 @@ import pytest
 
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.events import ConflictResolved, Event, Strategy
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import git, repository, tree_of
-from tests.support.llm_server import Asked, ModelServer
-from tests.support.services import erase_prefix
+from tests.support.models.llm_server import Asked, ModelServer
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.servers.services import erase_prefix
 from tests.support.waits import WAIT_SECONDS
 
 CONTENT = '"""A module."""\n\nimport os\n\n\ndef one():\n    return 1\n\n\ndef two():\n    return os\n'
@@ -94,7 +94,7 @@ class Merger:
 class Running:
     """A fleet of two editors that clash, and two mergers."""
 
-    fleet: Fleet
+    fleet: ProcessFleet
     model: Merger
 
     def job(self, directory: Path, *paths: str, merger: str = "merger") -> dict[str, object]:
@@ -121,7 +121,7 @@ def running(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
     with ModelServer(model=model, key="k") as server:
         roles = ROLES.format(url=server.url, directory=directory, python=sys.executable)
         keys = {"OPENAI_API_KEY": "k"}
-        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as fleet:
+        with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as fleet:
             fleet.share(*CORE, "adder", "typer", "merger", "program")
             yield Running(fleet, model)
     erase_prefix(redis_server, prefix)
@@ -131,7 +131,7 @@ def contents(repo: object, branch: str) -> dict[str, str]:
     return {path: content.decode() for path, (_, content) in tree_of(Path(str(repo)), branch).items()}
 
 
-def clean(fleet: Fleet) -> Any:
+def clean(fleet: ProcessFleet) -> Any:
     report = fleet.audit()
     assert report.clean, report.as_json()
     assert report.dead_letters == 0

@@ -28,12 +28,12 @@ from codeconvoy.workers.llm.proxy.conversation import CountedRequest
 from codeconvoy.workers.llm.safeguards.chain import shared_cells
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, TopicPartition
-from tests.contract.worlds import read_all
-from tests.support.fleets import until
-from tests.support.group_members import Listener, joined, values
-from tests.support.ports import CLOSED
-from tests.support.services import jar_cache
+from tests.contract.bus_world import read_all
+from tests.support.processes.fleets import until
+from tests.support.servers.ports import CLOSED
+from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.group_members import Listener, joined, values
 
 NOBODY = CLOSED
 IMPORTS = (

@@ -5,10 +5,10 @@ import sys
 
 import pytest
 
-from tests.support.command_line import Command
-from tests.support.fleets import CORE, Fleet, unique_prefix
-from tests.support.git_repos import commit, git, repository
-from tests.support.services import erase_prefix
+from tests.support.processes.command_line import Command
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.services import erase_prefix
 
 AGENT = """\
 message=$(cat)
@@ -38,7 +38,7 @@ OWN = 'agent = "script"\ncheck = "true"\n[services.db]\nstart = "sh serve"\nread
 @pytest.fixture(scope="module")
 def fleet(kafka, redis_server, tmp_path_factory):
     prefix, directory = unique_prefix(), tmp_path_factory.mktemp("fleet")
-    with Fleet(kafka, redis_server, prefix, directory, roles=ROLES) as started:
+    with ProcessFleet(kafka, redis_server, prefix, directory, roles=ROLES) as started:
         started.share(*CORE, "script", "judge", "prober")
         yield started
     erase_prefix(redis_server, prefix)

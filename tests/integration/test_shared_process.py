@@ -4,8 +4,8 @@ import json
 import sys
 from pathlib import Path
 
-from tests.support.fleets import CORE, Fleet, until
-from tests.support.git_repos import repository
+from tests.support.processes.fleets import CORE, ProcessFleet, until
+from tests.support.samples.git_repos import repository
 
 ROLES = """
 [roles.late]
@@ -21,7 +21,7 @@ def test_a_component_that_cannot_start_leaves_the_others_working(
     program = tmp_path / "agent"
     roles = ROLES.format(argv=json.dumps([str(program)]))
     repo = repository(tmp_path / "repo", {"a.py": b"import os\nimport abc\n\nprint(os, abc)\n"})
-    with Fleet(kafka, redis_url, prefix, tmp_path / "fleet", roles=roles) as fleet:
+    with ProcessFleet(kafka, redis_url, prefix, tmp_path / "fleet", roles=roles) as fleet:
         fleet.launch_shared(*CORE, "isort", "late")
         shared = fleet["late"]
         until(lambda: shared.health()[0] == 503, "it serves its health")

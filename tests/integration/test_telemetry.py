@@ -5,11 +5,11 @@ from pathlib import Path
 
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
-from tests.support.fleets import CORE, Fleet, executed
-from tests.support.git_repos import repository
-from tests.support.llm_server import ModelServer, helpful
-from tests.support.otlp_server import Collector
-from tests.support.ports import CLOSED
+from tests.support.models.llm_server import ModelServer, helpful
+from tests.support.processes.fleets import CORE, ProcessFleet, executed
+from tests.support.samples.git_repos import repository
+from tests.support.servers.otlp_server import Collector
+from tests.support.servers.ports import CLOSED
 
 KEY = "the-key-of-the-model"
 LINE = "# improved"
@@ -46,7 +46,7 @@ def test_a_job_of_real_processes_is_one_trace(
             "ANTHROPIC_API_KEY": KEY,
         }
         roles = ROLES.format(url=server.url)
-        with Fleet(
+        with ProcessFleet(
             kafka, redis_url, prefix, tmp_path / "fleet", roles=roles, environment=environment
         ) as fleet:
             fleet.start(*CORE, "one", "two")
@@ -94,7 +94,7 @@ def test_a_fleet_works_on_while_its_collector_is_away(
     repo = repository(tmp_path / "repo", {"a.py": b"import os\nimport abc\n\nprint(os, abc)\n"})
     with Collector() as gone:
         environment = {"CONVOY_OTEL_ENDPOINT": gone.url}
-    with Fleet(kafka, redis_url, prefix, tmp_path / "fleet", environment=environment) as fleet:
+    with ProcessFleet(kafka, redis_url, prefix, tmp_path / "fleet", environment=environment) as fleet:
         fleet.start(*CORE, "isort")
         job = fleet.run_job(
             {
@@ -118,7 +118,7 @@ def test_a_process_that_does_not_trace_does_not_load_the_sdk(
         ("", "loaded:"),
         (f"http://{CLOSED}", "loaded: opentelemetry.sdk.trace opentelemetry.exporter.otlp"),
     ):
-        with Fleet(kafka, redis_url, prefix, tmp_path / "fleet", program=program) as fleet:
+        with ProcessFleet(kafka, redis_url, prefix, tmp_path / "fleet", program=program) as fleet:
             fleet.start("isort", CONVOY_OTEL_ENDPOINT=endpoint)
             assert fleet["isort"].terminate() == 0
             assert loaded in fleet["isort"].log().splitlines()

@@ -8,14 +8,14 @@ import httpx2
 import pytest
 
 from codeconvoy.schemas.budget import dollars
-from tests.support.agent_jobs import KEY, Place
-from tests.support.agent_model import editor, results
-from tests.support.billing_model import BillingModel
-from tests.support.browser import printed_link
-from tests.support.coding_agents import installed_agents
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.llm_server import ModelServer
-from tests.support.services import erase_prefix
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import editor, results
+from tests.support.models.billing_model import BillingModel
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import KEY, Place
+from tests.support.processes.browser import printed_link
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.servers.services import erase_prefix
 from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.agents
@@ -39,7 +39,7 @@ def shared(kafka, redis_server, tmp_path_factory):
             **dict.fromkeys(("CLAUDE_CONFIG_DIR", "CODEX_HOME"), ""),
         }
         directory = tmp_path_factory.mktemp("fleet")
-        with Fleet(kafka, redis_server, prefix, directory, environment=environment) as fleet:
+        with ProcessFleet(kafka, redis_server, prefix, directory, environment=environment) as fleet:
             fleet.share(*CORE, *AGENTS)
             yield fleet, server
     erase_prefix(redis_server, prefix)

@@ -7,9 +7,9 @@ from tempfile import TemporaryDirectory
 
 from tests.record import scenario, scenario_format_0
 from tests.record.released_fleet import KEY, ReleasedFleet, model
-from tests.support.llm_server import ModelServer
-from tests.support.recordings import Recording
-from tests.support.services import kafka_for_tests, redis_for_tests
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.recordings import Recording
+from tests.support.servers.services import kafka_for_tests, redis_for_tests
 
 
 def main(commit):

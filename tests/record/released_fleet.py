@@ -9,10 +9,10 @@ from collections import defaultdict
 
 import pygit2
 
-from tests.support.fleets import JOB_SECONDS, Done, Fleet, executed, until
-from tests.support.llm_server import helpful
-from tests.support.llm_shapes import Said
-from tests.support.recordings import PREFIX
+from tests.support.models.llm_server import helpful
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import JOB_SECONDS, Done, ProcessFleet, executed, until
+from tests.support.processes.recordings import PREFIX
 
 KEY = "the-key-of-the-model"
 ENVIRONMENT = {"OPENAI_API_KEY": KEY, "LOGNAME": "user", "USER": "user"}
@@ -57,7 +57,7 @@ def conflict(path, other="first"):
     return task("left", path, "Set first to 10 in step"), task("right", path, f"Set {other} to 30 in step")
 
 
-class ReleasedFleet(Fleet):
+class ReleasedFleet(ProcessFleet):
     def __init__(self, kafka, redis_url, recording, roles, module):
         self.recording, self._argv = recording, (sys.executable, "-m", module)
         environment = {**ENVIRONMENT, "PYTHONPATH": str(recording.home / "source")}

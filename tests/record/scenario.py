@@ -6,7 +6,7 @@ import sys
 from confluent_kafka import Producer
 
 from tests.record.released_fleet import MODELS, TEXT, conflict, model_roles, task
-from tests.support.fleets import CORE
+from tests.support.processes.fleets import CORE
 
 MODULE = "codeconvoy.orchestrator"
 COMPONENTS = (*CORE, *MODELS, "shell")

@@ -1,7 +1,7 @@
 """The jobs of the recording of f9bd88a, the last version that kept a history of forks for each file."""
 
 from tests.record.released_fleet import MODELS, TEXT, conflict, model_roles, task
-from tests.support.fleets import FOLDS
+from tests.support.processes.fleets import FOLDS
 
 COMMIT = "f9bd88a"
 MODULE = "codeconvoy.orchestrator.ui.cli"

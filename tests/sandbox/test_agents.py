@@ -20,9 +20,9 @@ from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.isolation.sandbox.session import Session
 from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork
-from tests.support.checkout_world import CheckoutWorld
-from tests.support.git_repos import git
-from tests.support.task_world import a_task
+from tests.support.samples.git_repos import git
+from tests.support.worlds.checkout_world import CheckoutWorld
+from tests.support.worlds.task_world import a_task
 
 MIB = 1024**2
 LIMITS = Limits(wall_seconds=120, disk_bytes=64 * MIB, files=3_000)

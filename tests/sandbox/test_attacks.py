@@ -14,8 +14,8 @@ from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.sandbox.attacks import LIMITS, PRELUDE, ROOMY, Attack, attacks_on_host
 from tests.sandbox.canaries import plant
-from tests.support.directories import copy_of
-from tests.support.sandboxed import run_sandboxed
+from tests.support.samples.directories import copy_of
+from tests.support.worlds.sandboxed import run_sandboxed
 
 
 @pytest.fixture(scope="module")

@@ -18,8 +18,8 @@ from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from tests.support.git_repos import commit
-from tests.support.preparing import Project
+from tests.support.samples.git_repos import commit
+from tests.support.worlds.preparing import Project
 
 FILES = {"a.c": b"a1\n", "b.c": b"b1\n", "who": b"base\n", **{f"docs/{n}.md": b"x\n" for n in range(12)}}
 OBJECTS = "build/deps"

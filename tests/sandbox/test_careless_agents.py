@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.support.careless_agents import Story
+from tests.support.agents.careless_agents import Story
 from tests.support.extended import sampled
 
 

@@ -17,8 +17,8 @@ from codeconvoy.workers.isolation.checkouts.update import with_edits
 from codeconvoy.workers.isolation.sandbox import addresses, web_proxy
 from codeconvoy.workers.isolation.sandbox.downloads import DownloadRules
 from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
-from tests.support.preparing import Project, plant
-from tests.support.registry import GO_MODULE, LOGIN, PASSWORD, serve_registry
+from tests.support.servers.registry import GO_MODULE, LOGIN, PASSWORD, serve_registry
+from tests.support.worlds.preparing import Project, plant
 
 _REQUEST = """
 import sys, urllib.error, urllib.request

@@ -8,8 +8,8 @@ import pytest
 
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from tests.support.directories import copy_of
-from tests.support.sandboxed import run_sandboxed
+from tests.support.samples.directories import copy_of
+from tests.support.worlds.sandboxed import run_sandboxed
 
 UNITTEST = "{python} -m unittest test_it.py"
 PYTEST = "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {python} -m pytest -q test_it.py"  # plugins take long to load

@@ -14,8 +14,8 @@ from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from tests.support.preparing import Project
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.preparing import Project
 
 STAGED = "git diff --cached --name-only --diff-filter=d -z | xargs -0r"
 FORMAT = f"{STAGED} sed -i 's/ *$//' --"

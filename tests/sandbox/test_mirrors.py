@@ -18,8 +18,8 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.ecosystems.mirrors import Mirror, WebOrigin, basic_login
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
-from tests.support.preparing import Project, plant
-from tests.support.registry import LOGIN, PASSWORD, WHEEL, wheel
+from tests.support.servers.registry import LOGIN, PASSWORD, WHEEL, wheel
+from tests.support.worlds.preparing import Project, plant
 
 GET = f"{sys.executable} -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().decode())'"
 POM = "<project><modelVersion>4.0.0</modelVersion>{}<packaging>pom</packaging></project>"

@@ -10,11 +10,11 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from codeconvoy.workers.isolation.sandbox.limits import Limits
-from tests.support.git_repos import repository
-from tests.support.ordinary_user import UID
-from tests.support.sandboxed import run_sandboxed
+from tests.support.runner.ordinary_user import UID
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.sandboxed import run_sandboxed
 
-ORDINARY = (sys.executable, "-m", "tests.support.ordinary_user")
+ORDINARY = (sys.executable, "-m", "tests.support.runner.ordinary_user")
 
 
 @pytest.mark.extended
@@ -86,7 +86,7 @@ import asyncio
 import sys
 sys.path.append(sys.argv[1])
 from codeconvoy.workers.isolation.sandbox import limits, policy
-from tests.support.sandboxed import run_sandboxed
+from tests.support.worlds.sandboxed import run_sandboxed
 lenient = policy.SandboxPolicy(unsandboxed=True)
 outcome = asyncio.run(run_sandboxed("echo ran", str, limits.Limits(), policy=lenient))
 print(outcome.is_sandboxed, outcome.output)

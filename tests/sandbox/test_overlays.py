@@ -20,10 +20,10 @@ from codeconvoy.workers.isolation.sandbox.namespaces import Namespaces
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from tests.support.checkout_world import CheckoutWorld, shell
-from tests.support.fleets import until
-from tests.support.git_repos import repository
-from tests.support.preparing import Project
+from tests.support.processes.fleets import until
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.checkout_world import CheckoutWorld, shell
+from tests.support.worlds.preparing import Project
 
 TEXT = b"".join(b"line %d\n" % number for number in range(9))
 PATHS = ("a", "b", "d/a", "d/b", "d/e/a", "f/a", "f/x.bat")

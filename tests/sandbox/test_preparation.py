@@ -16,7 +16,7 @@ from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.namespaces import Namespaces
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from tests.support.preparing import Project, plant
+from tests.support.worlds.preparing import Project, plant
 
 FILES = {"uv.lock": b"1\n", "src/a.py": b"good\n", "b.py": b"b\n", ".gitignore": b"deps/\n*.so\n"}
 COMMAND = "mkdir -p deps/bin src/deps ~/go; date +%N | tee deps/made ~/go/mod src/deps/x; cp uv.lock deps/bin"

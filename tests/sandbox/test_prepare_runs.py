@@ -15,7 +15,7 @@ from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands import preparation
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from tests.support.preparing import Project, plant
+from tests.support.worlds.preparing import Project, plant
 
 FILES = {"package.json": b"{}", "README.md": b"# Shop\n", "web/a.js": b"one\n", "web/deps.txt": b"one\n"}
 NPM = "#!/bin/sh\nmkdir node_modules; date +%N > node_modules/made\n"

@@ -28,11 +28,11 @@ from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
-from tests.support.checkout_world import collect
-from tests.support.git_repos import repository
-from tests.support.git_world import GitWorld
-from tests.support.preparing import Project
+from tests.support.samples.git_repos import repository
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.checkout_world import collect
+from tests.support.worlds.git_world import GitWorld
+from tests.support.worlds.preparing import Project
 
 FILES = {".gitignore": b"*.local\n", "api/a.py": b"x = 1\n", "web/b.js": b"let b\n", "docs/c.md": b"c\n"}
 REPORT = 'echo \'<testsuite><testcase classname="a" name="adds"/></testsuite>\' > junit.xml'

@@ -14,7 +14,7 @@ from codeconvoy.workers.isolation.sandbox import sandbox as sandboxes
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from tests.support.checkout_world import CheckoutWorld
+from tests.support.worlds.checkout_world import CheckoutWorld
 
 WORK = "git switch -qc mine; echo 2 > a; git commit -qam Two -m Why; echo 2 > b; git stash -q"
 

@@ -21,8 +21,8 @@ from codeconvoy.workers.isolation.services.running import SandboxServices
 from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox
-from tests.support.sandboxed import run_sandboxed
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.sandboxed import run_sandboxed
 
 LIMITS = replace(FOR_CHECKOUTS, wall_seconds=WAIT_SECONDS)
 UNTIL_STOPPED = ServiceSpec(

@@ -16,7 +16,7 @@ from codeconvoy.workers.isolation.toolchains.shared_files import (
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from tests.support.preparing import Project, plant
+from tests.support.worlds.preparing import Project, plant
 
 SECRET = "canary-4711-of-ann"
 DOTENV = f"SHOP_KEY={SECRET}\nPIN_SECRET=abc\nSESSION_KEY=change-me-please\nDEBUG=true\nHOST=shop.localhost\n"

@@ -9,8 +9,8 @@ import tomllib
 
 import pytest
 
-from tests.support.command_line import SECONDS, Command
-from tests.support.git_repos import commit, repository
+from tests.support.processes.command_line import SECONDS, Command
+from tests.support.samples.git_repos import commit, repository
 
 PACKAGE = b'{"name": "shop", "version": "1.0.0", "scripts": {"test": "cat a.txt"}}'
 

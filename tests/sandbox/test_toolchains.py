@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.admin.operations.sandbox_view import describe_view
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.isolation.toolchains import toolchains
-from tests.support.preparing import Project, plant
+from tests.support.worlds.preparing import Project, plant
 
 SECRET = "canary-4711"
 FILES = {"src/shop.py": b"print('base')\n", "bin/task": b"echo base\n"}

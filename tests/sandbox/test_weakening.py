@@ -25,11 +25,11 @@ from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from tests.support.coding_agents import installed_agents
-from tests.support.git_repos import git, repository
-from tests.support.git_world import GitWorld
-from tests.support.services import jar_cache
-from tests.support.weakening_cases import GO, PYTEST, VITEST
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.samples.git_repos import git, repository
+from tests.support.samples.weakening_cases import GO, PYTEST, VITEST
+from tests.support.servers.services import jar_cache
+from tests.support.worlds.git_world import GitWorld
 
 
 class Shop:

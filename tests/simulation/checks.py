@@ -21,14 +21,14 @@ from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.projection.contents import contents_of
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES, ProjectedWorkspace
-from tests.simulation.fleet import SimFleet
+from tests.simulation.fleet import SimulatedFleet
 from tests.simulation.line import Line
 from tests.simulation.plans import WORKSPACE
 from tests.simulation.refold import MAX_SHOWN, Refold, differences, records_of, refold
 from tests.simulation.world import CODEC
 
 
-def problems(fleet: SimFleet) -> list[str]:
+def problems(fleet: SimulatedFleet) -> list[str]:
     """Everything that is wrong; empty if nothing is."""
     folded = Folded(fleet)
     found: list[str] = []
@@ -55,7 +55,7 @@ def problems(fleet: SimFleet) -> list[str]:
 class Folded:
     """The logs of a fleet, read and folded once more."""
 
-    def __init__(self, fleet: SimFleet) -> None:
+    def __init__(self, fleet: SimulatedFleet) -> None:
         broker, topics = fleet.broker, fleet.topics
         self.folds: dict[str, Refold] = {
             name: refold(consumer, broker) for name, consumer in fleet.folding().items()
@@ -70,7 +70,7 @@ class Folded:
             self.line.add(record, offset)
 
 
-def _ends(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _ends(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """Every job has ended, in good time, with one status and a reason."""
     for plan in fleet.plan.jobs:
         ends = {
@@ -84,7 +84,7 @@ def _ends(fleet: SimFleet, folded: Folded) -> Iterator[str]:
             yield f"{plan.job_id} timed out"
 
 
-def _answers(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _answers(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """Each submission has an answer under its key, the same ever after, and there is one job for each key."""
     if {fact.job_id for fact in folded.facts} != {job.job_id for job in fleet.plan.jobs}:
         yield "there are other jobs than those that were submitted"
@@ -106,7 +106,7 @@ def _answers(fleet: SimFleet, folded: Folded) -> Iterator[str]:
         yield f"answers to nothing: {answers}"
 
 
-def _waits(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _waits(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """In every state that it has reached, a job has ended or waits for something with a deadline."""
     jobs: dict[str, JobState] = {}
     for fact in folded.facts:
@@ -116,7 +116,7 @@ def _waits(fleet: SimFleet, folded: Folded) -> Iterator[str]:
             yield f"{fact.job_id} waits for ever after {type(fact.payload).__name__}, fact {job.facts}"
 
 
-def _needs(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _needs(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """No task is dispatched before its needs have landed, and its agent's snapshot includes them."""
     must_see: dict[str, int] = {}
     for plan in fleet.plan.jobs:
@@ -140,7 +140,7 @@ def _needs(fleet: SimFleet, folded: Folded) -> Iterator[str]:
             yield f"task {record.task_id} has not seen change {must_see[record.task_id]}"
 
 
-def _prompt(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _prompt(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """If nothing has gone wrong, no worker is waited for until its deadline."""
     if fleet.plan.storm.faults:
         return
@@ -154,17 +154,17 @@ def _prompt(fleet: SimFleet, folded: Folded) -> Iterator[str]:
                 yield f"{late.task.role} was late with {late.task.path}, round {fact.payload.round}"
 
 
-def _states(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _states(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """What the engines wrote piece by piece is, byte for byte, what one fold gives."""
     yield from differences(folded.folds, fleet.stores)
 
 
-def _line(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _line(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """The changes have numbers without gaps, and each of them has landed by the rules."""
     yield from folded.line.problems[:MAX_SHOWN]
 
 
-def _approved(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _approved(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """Under `accept`, each change of an agent is an approved proposal or its clean merge."""
     jobs = {job.job_id: job for job in folded.folds[JOBS].states.values()}
     for change in (change for state in _workspaces(folded) for change in state.landed):
@@ -175,7 +175,7 @@ def _approved(fleet: SimFleet, folded: Folded) -> Iterator[str]:
                 yield f"change {change.number}: {fault}"
 
 
-def _events(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _events(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """All that has happened to files is on the log of events, and nothing else. Some of it is there twice."""
     wrote = {event.event_id: event for event in _decoded(fleet)}
     outputs = folded.folds[DETECTOR].outputs
@@ -198,7 +198,7 @@ def _is_change(event: Event) -> bool:
     return type(event.payload).__name__ in ("FileChanged", "ConflictResolved")
 
 
-def _decoded(fleet: SimFleet) -> Iterator[Event]:
+def _decoded(fleet: SimulatedFleet) -> Iterator[Event]:
     for record in records_of(fleet.broker, fleet.topics.events):
         yield CODEC.decode(record.value, Event)
 
@@ -209,7 +209,7 @@ def _workspaces(folded: Folded) -> Iterator[ProjectedWorkspace]:
         yield state
 
 
-def _snapshots(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _snapshots(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """Whoever read a snapshot saw all files as that change left them, with their contents."""
     yield from fleet.shown.wrong[:MAX_SHOWN]
     trees = folded.line.trees
@@ -221,7 +221,7 @@ def _snapshots(fleet: SimFleet, folded: Folded) -> Iterator[str]:
             return
 
 
-def _contents(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _contents(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """The content of every version of every file can be read: from the log, or from the repository."""
     for state in _workspaces(folded):
         versions: list[tuple[str, File]] = [*state.replaced, *state.workspace.files.items()]
@@ -236,20 +236,20 @@ def _contents(fleet: SimFleet, folded: Folded) -> Iterator[str]:
                 yield f"{path} of change {file.change} is not at offset {file.offset}"
 
 
-def _nothing_open(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _nothing_open(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """All rounds of the jobs are over and forgotten."""
     for task_id, known in folded.line.workspace.rounds.items():
         if known.job_id:
             yield f"round {known.number} of task {task_id} is left"
 
 
-def _dead_letters(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _dead_letters(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """Nothing was given up."""
     for letter in records_of(fleet.broker, fleet.topics.dead_letters):
         yield f"a dead letter: {letter.headers['reason']!r} of {letter.headers['topic']!r}"
 
 
-def _published(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+def _published(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     """The branch was written as the changes are, and holds what each job has changed."""
     trees = folded.line.trees
     for number, files in fleet.branch.files.items():

@@ -10,11 +10,11 @@ from codeconvoy.workers.runtime.bus.dead_letter import HEADER
 from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
 from tests.simulation.counting import EFFECTS, NAME
 from tests.simulation.engine_plans import GIVEN_UP, Mood, TaskPlan
-from tests.simulation.engine_world import DEATHS, WORKER, EngineWorld
+from tests.simulation.engine_world import DEATHS, WORKER, SimulatedEngines
 from tests.simulation.refold import differences, records_of, refold
 
 
-def engine_problems(world: EngineWorld) -> list[str]:
+def engine_problems(world: SimulatedEngines) -> list[str]:
     """Everything that is wrong; empty if nothing is."""
     found: list[str] = []
     for part in (_effects, _letters, _bystanders, _states, _counts, _committed):
@@ -22,7 +22,7 @@ def engine_problems(world: EngineWorld) -> list[str]:
     return found
 
 
-def _effects(world: EngineWorld) -> Iterator[str]:
+def _effects(world: SimulatedEngines) -> Iterator[str]:
     """Every task has taken effect, in the order of its key, and whatever it wrote is there. What is there
     twice counts once, as for all readers."""
     by_key = defaultdict[str, dict[str, str]](dict)
@@ -54,7 +54,7 @@ def _is_given_up(task: TaskPlan, convicted: set[int]) -> bool:
     return task.mood in GIVEN_UP or task.number in convicted
 
 
-def _letters(world: EngineWorld) -> Iterator[str]:
+def _letters(world: SimulatedEngines) -> Iterator[str]:
     """What can't be read or done is in the dead letters, with its reason; nothing else is."""
     found = {
         tuple(letter.headers[name].decode() for name in ("topic", "partition", "offset", "reason"))
@@ -75,7 +75,7 @@ def _letters(world: EngineWorld) -> Iterator[str]:
         yield f"{found - due} too much, {due - found} missing"
 
 
-def _bystanders(world: EngineWorld) -> Iterator[str]:
+def _bystanders(world: SimulatedEngines) -> Iterator[str]:
     """Nothing is given up as a killer but what was in flight alone when its process died, three times."""
     for letter in _dead_letters(world):
         at = int(letter.headers["partition"]), int(letter.headers["offset"])
@@ -87,7 +87,7 @@ def _bystanders(world: EngineWorld) -> Iterator[str]:
             yield f"offset {at} ({task.mood}) was given up after {deaths} deaths alone"
 
 
-def _convicted(world: EngineWorld) -> set[int]:
+def _convicted(world: SimulatedEngines) -> set[int]:
     """Tasks that were given up since their process was killed three times while they ran alone."""
     found = set[int]()
     for letter in _dead_letters(world):
@@ -99,26 +99,26 @@ def _convicted(world: EngineWorld) -> set[int]:
     return found
 
 
-def _dead_letters(world: EngineWorld) -> Iterator[Record]:
+def _dead_letters(world: SimulatedEngines) -> Iterator[Record]:
     for letter in records_of(world.broker, world.topics.dead_letters):
         if HEADER in letter.headers:
             yield letter
 
 
-def _task_at(world: EngineWorld, partition: int, offset: int) -> TaskPlan | None:
+def _task_at(world: SimulatedEngines, partition: int, offset: int) -> TaskPlan | None:
     entries = world.broker.logs[TopicPartition(world.tasks, partition)].entries
     record = entries[offset].record if offset < len(entries) else None
     word, _, number = record.value.decode().partition(" ") if record is not None else ("", "", "")
     return world.plan.tasks[int(number)] if word == "task" else None
 
 
-def _states(world: EngineWorld) -> Iterator[str]:
+def _states(world: SimulatedEngines) -> Iterator[str]:
     """What the fold engines wrote piece by piece is, byte for byte, what one fold gives."""
     folded = refold(world.counting, world.broker)
     yield from differences({NAME: folded}, world.stores)
 
 
-def _counts(world: EngineWorld) -> Iterator[str]:
+def _counts(world: SimulatedEngines) -> Iterator[str]:
     """The fold's outputs are on the logs, in the order of their keys. What is there twice counts once."""
     found, due = defaultdict[str, list[bytes]](list), defaultdict[str, list[bytes]](list)
     echoes = set[tuple[str, bytes]]()
@@ -141,6 +141,6 @@ def _counts(world: EngineWorld) -> Iterator[str]:
         yield f"echoes: {wrote - echoes} too much, {echoes - wrote} missing"
 
 
-def _committed(world: EngineWorld) -> Iterator[str]:
+def _committed(world: SimulatedEngines) -> Iterator[str]:
     """In the end nothing is left to do: the workers stand at the ends of their queues."""
     yield from world.behind()

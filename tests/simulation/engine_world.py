@@ -20,7 +20,7 @@ from tests.simulation.engine_plans import KEYS, EnginePlan, Mood, TaskPlan
 from tests.simulation.loop import SimulationLoop
 from tests.simulation.process import Killed, SimProcess
 from tests.simulation.refold import DUE, committed, records_of
-from tests.simulation.world import LOOK_SECONDS, Engine, Engines, World
+from tests.simulation.world import LOOK_SECONDS, Engine, Engines, SimulatedWorld
 
 WORKER = "worker"
 TOPIC_LIMIT = 100
@@ -31,7 +31,7 @@ DEATHS = 3
 """Processes that may die of a task alone."""
 
 
-class EngineWorld(World):
+class SimulatedEngines(SimulatedWorld):
     """Workers and counters."""
 
     def __init__(self, plan: EnginePlan, loop: SimulationLoop, engines: Engines) -> None:
@@ -47,7 +47,7 @@ class EngineWorld(World):
         self._submitted = False
 
     async def start(self) -> None:
-        """See `World`."""
+        """See `SimulatedWorld`."""
         names: dict[str, dict[str, str]] = {
             self.tasks: {},
             self.topics.jobs: {},
@@ -60,7 +60,7 @@ class EngineWorld(World):
                 self.add(kind)
 
     def makers(self, process: SimProcess) -> list[Callable[[], Engine]]:
-        """See `World`."""
+        """See `SimulatedWorld`."""
         random = self.random
 
         def worker() -> Engine:
@@ -91,7 +91,7 @@ class EngineWorld(World):
     # The client, and the operator -----------------------------------------------------------------
 
     async def work(self) -> None:
-        """See `World`."""
+        """See `SimulatedWorld`."""
         producer = self.bus.producer("client")
         tasks = [(task.at, self.tasks, task) for task in self.plan.tasks]
         foreign = [(task.at, self.topics.events, task) for task in self.plan.foreign]
@@ -173,14 +173,14 @@ class EngineWorld(World):
                 yield f"{at}: {found}, should be {end}"
 
     def ends(self) -> Sequence[str]:
-        """See `World`."""
+        """See `SimulatedWorld`."""
         return [f"{len(self.effects())} of {len(self.plan.tasks)} tasks"]
 
 
 class StubHandler:
     """Does a task, as its mood is."""
 
-    def __init__(self, world: EngineWorld, process: SimProcess) -> None:
+    def __init__(self, world: SimulatedEngines, process: SimProcess) -> None:
         self._world, self._process = world, process
         self._store = process.store(world.stores[NAME])
         self._failed: dict[int, int] = {}

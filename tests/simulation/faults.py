@@ -6,7 +6,7 @@ from random import Random
 
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from tests.simulation.process import SimProcess
-from tests.simulation.world import World
+from tests.simulation.world import SimulatedWorld
 
 SESSION_SECONDS = 10.0
 """A process that is silent for longer is put out of its groups."""
@@ -57,7 +57,7 @@ STRIKES: dict[str, Callable[[SimProcess], None]] = {
 class Chaos:
     """Strikes a world."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: SimulatedWorld) -> None:
         self._world = world
         self._random = Random(f"chaos {world.seed}")
         self._kinds: dict[Callable[[], None], int] = {

@@ -52,14 +52,14 @@ from tests.simulation.plans import Plan
 from tests.simulation.process import SimProcess
 from tests.simulation.readers import Shown, SimBlobs, SimWorkspaces
 from tests.simulation.stubs import Branch, StubAgent, StubGit, StubRunner
-from tests.simulation.world import CODEC, Engine, Engines, World
-from tests.support.offline_fleet import OfflineFleet
+from tests.simulation.world import CODEC, Engine, Engines, SimulatedWorld
+from tests.support.worlds.offline_fleet import OfflineFleet
 
 PROJECTOR = "projector"
 NO_CACHE = Path("no mirrors")
 
 
-class SimFleet(World):
+class SimulatedFleet(SimulatedWorld):
     """The whole fleet, and the jobs that are its work."""
 
     loses_outputs = True
@@ -104,7 +104,7 @@ class SimFleet(World):
         return {consumer.name: consumer for consumer in consumers}
 
     async def start(self) -> None:
-        """See `World`."""
+        """See `SimulatedWorld`."""
         names = (*self.roles, GIT_ROLE, MERGE_ROLE, RUNNER_ROLE)
         settings = {item.name: item.config for item in self.topics.settings(names)}
         await self.bus.create_topics(settings, self.topics.partitions)
@@ -139,7 +139,7 @@ class SimFleet(World):
     # Its processes --------------------------------------------------------------------------------
 
     def makers(self, process: SimProcess) -> list[Callable[[], Engine]]:
-        """See `World`."""
+        """See `SimulatedWorld`."""
         names = {
             ORCHESTRATOR: (SUBMISSIONS, ORCHESTRATOR),
             PROJECTOR: (WORKSPACES, RESULTS, JOBS),
@@ -220,7 +220,7 @@ def _cancelled(job_id: str) -> bytes:
 class JobWatch:
     """Looks for the ends of jobs on the jobs log, and never twice at the same record."""
 
-    def __init__(self, fleet: SimFleet) -> None:
+    def __init__(self, fleet: SimulatedFleet) -> None:
         self._broker, self._topic = fleet.broker, fleet.topics.jobs
         self._seen: dict[TopicPartition, int] = {}
         self.found: dict[str, JobFinished] = {}

@@ -7,19 +7,19 @@ from codeconvoy.schemas.gate_records import Basis, CheckFailed
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.state import Workspace
 from tests.simulation.checks import problems
-from tests.simulation.gated_fleet import OUTAGE, GatedFleet, failing_tests
+from tests.simulation.gated_fleet import OUTAGE, SimulatedGatedFleet, failing_tests
 from tests.simulation.line import Line
 from tests.simulation.plans import WORKSPACE
 from tests.simulation.refold import records_of
 from tests.simulation.world import CODEC
 
 
-def gate_problems(fleet: GatedFleet) -> list[str]:
+def gate_problems(fleet: SimulatedGatedFleet) -> list[str]:
     """Return all that is wrong with a gated fleet. The checks of any fleet include one answer a round."""
     return [*problems(fleet), *(f"_gate: {problem}" for problem in dict.fromkeys(_replay(fleet)))]
 
 
-def _replay(fleet: GatedFleet) -> Iterator[str]:
+def _replay(fleet: SimulatedGatedFleet) -> Iterator[str]:
     line = Line(dict(fleet.blobs), Workspace(name=WORKSPACE))
     originals: dict[int, Proposed] = {}
     for raw in records_of(fleet.broker, fleet.topics.proposals):
@@ -41,7 +41,7 @@ def _replay(fleet: GatedFleet) -> Iterator[str]:
         yield f"still queued: {line.workspace.gate.queue}"
 
 
-def _has_evidence(fleet: GatedFleet, blame: CheckFailed, head: Mapping[str, Entry]) -> bool:
+def _has_evidence(fleet: SimulatedGatedFleet, blame: CheckFailed, head: Mapping[str, Entry]) -> bool:
     """Whether a proposal has failed before and after a whole run of the head that lacks its last failure."""
     failures = [run for run in fleet.runs if blame.proposal in run.proposals and run.failed]
     return any(
@@ -53,7 +53,7 @@ def _has_evidence(fleet: GatedFleet, blame: CheckFailed, head: Mapping[str, Entr
     )
 
 
-def _green(fleet: GatedFleet, line: Line, before: Workspace) -> Iterator[str]:
+def _green(fleet: SimulatedGatedFleet, line: Line, before: Workspace) -> Iterator[str]:
     """Once `green` is set, published ≤ green ≤ head, none decreases, and the tree at `green` has passed."""
     now, green = line.workspace, line.workspace.gate.green
     if before.gate.green is not None and (green is None or green < before.gate.green):
@@ -67,7 +67,7 @@ def _green(fleet: GatedFleet, line: Line, before: Workspace) -> Iterator[str]:
         yield f"the tree of change {green} is green, and has never passed"
 
 
-def _landing(fleet: GatedFleet, line: Line, proposed: Proposed) -> Iterator[str]:
+def _landing(fleet: SimulatedGatedFleet, line: Line, proposed: Proposed) -> Iterator[str]:
     """An agent's change lands only in a batch, which has passed unless its head is red."""
     stamp = proposed.stamp
     if stamp is None:

@@ -30,12 +30,12 @@ from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.git.workspace_access import PEOPLE, files_after
 from codeconvoy.workers.tasks.task_handler import Executor
-from tests.simulation.fleet import SimFleet
+from tests.simulation.fleet import SimulatedFleet
 from tests.simulation.loop import SimulationLoop
 from tests.simulation.plans import NEW_FILES, WORKSPACE, Plan, plan_of
 from tests.simulation.process import SimProcess
 from tests.simulation.world import CODEC, Engines
-from tests.support.gate_world import report_of, runner_with
+from tests.support.worlds.gate_world import report_of, runner_with
 
 OUTAGE = "outage"
 
@@ -83,7 +83,7 @@ class SeenRun:
     is_whole: bool
 
 
-class GatedFleet(SimFleet):
+class SimulatedGatedFleet(SimulatedFleet):
     """The fleet, and all that its checks have seen."""
 
     def __init__(self, plan: Plan, loop: SimulationLoop, engines: Engines) -> None:
@@ -172,7 +172,7 @@ class StubCoder:
 class StubChecker:
     """A `Checker` that reads its tree through the projection."""
 
-    fleet: GatedFleet
+    fleet: SimulatedGatedFleet
     workspaces: Workspaces
 
     async def run(self, request: CheckRequest) -> CheckRun:

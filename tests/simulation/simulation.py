@@ -9,15 +9,15 @@ from random import Random
 from tests.simulation.checks import problems as fleet_problems
 from tests.simulation.engine_checks import engine_problems
 from tests.simulation.engine_plans import engine_plan_of, tiny_plan
-from tests.simulation.engine_world import EngineWorld
+from tests.simulation.engine_world import SimulatedEngines
 from tests.simulation.faults import STRIKES, Chaos
-from tests.simulation.fleet import SimFleet
+from tests.simulation.fleet import SimulatedFleet
 from tests.simulation.gate_checks import gate_problems
-from tests.simulation.gated_fleet import GatedFleet, gated_plan_of
+from tests.simulation.gated_fleet import SimulatedGatedFleet, gated_plan_of
 from tests.simulation.loop import SimulationLoop, Stuck
 from tests.simulation.plans import plan_of, with_reviews
 from tests.simulation.process import Killed, SimProcess
-from tests.simulation.world import Engines, World
+from tests.simulation.world import Engines, SimulatedWorld
 
 MAX_STEPS = 300_000
 END_SECONDS = 1_000.0
@@ -25,7 +25,7 @@ END_SECONDS = 1_000.0
 SEED_VARIABLE = "CONVOY_SIM_SEED"
 WORLD_VARIABLE = "CONVOY_SIM_WORLD"
 
-Checked = tuple[World, Callable[[], list[str]]]
+Checked = tuple[SimulatedWorld, Callable[[], list[str]]]
 """A world, and what finds all that is wrong in it."""
 
 
@@ -103,7 +103,7 @@ def simulate(
     )
 
 
-async def _live(world: World, chaos: Chaos, seconds: float) -> None:
+async def _live(world: SimulatedWorld, chaos: Chaos, seconds: float) -> None:
     await world.start()
     try:
         async with asyncio.timeout(seconds):
@@ -114,25 +114,25 @@ async def _live(world: World, chaos: Chaos, seconds: float) -> None:
 
 
 def _fleet(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
-    fleet = SimFleet(plan_of(seed, stormy=stormy), loop, engines)
+    fleet = SimulatedFleet(plan_of(seed, stormy=stormy), loop, engines)
     return fleet, partial(fleet_problems, fleet)
 
 
 def _gate(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
-    fleet = GatedFleet(gated_plan_of(seed, stormy=stormy), loop, engines)
+    fleet = SimulatedGatedFleet(gated_plan_of(seed, stormy=stormy), loop, engines)
     return fleet, partial(gate_problems, fleet)
 
 
 def _reviews(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
     if seed % 2:
-        gated = GatedFleet(with_reviews(gated_plan_of(seed, stormy=stormy)), loop, engines)
+        gated = SimulatedGatedFleet(with_reviews(gated_plan_of(seed, stormy=stormy)), loop, engines)
         return gated, partial(gate_problems, gated)
-    fleet = SimFleet(with_reviews(plan_of(seed, stormy=stormy)), loop, engines)
+    fleet = SimulatedFleet(with_reviews(plan_of(seed, stormy=stormy)), loop, engines)
     return fleet, partial(fleet_problems, fleet)
 
 
 def _engines(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
-    world = EngineWorld(engine_plan_of(seed, stormy=stormy), loop, engines)
+    world = SimulatedEngines(engine_plan_of(seed, stormy=stormy), loop, engines)
     return world, partial(engine_problems, world)
 
 
@@ -140,7 +140,7 @@ def _at_point(
     strike: Callable[[SimProcess], None], point: int, loop: SimulationLoop, engines: Engines, stormy: bool
 ) -> Checked:
     """A tiny world, struck once: at this point of whichever process comes to it."""
-    world = EngineWorld(tiny_plan(), loop, engines)
+    world = SimulatedEngines(tiny_plan(), loop, engines)
     world.weather.strike_at, world.weather.strike = point, strike
     return world, partial(engine_problems, world)
 

@@ -82,7 +82,7 @@ class Slot:
     incarnations: int = 0
 
 
-class World(ABC):
+class SimulatedWorld(ABC):
     """Everything that there is in one simulation."""
 
     loses_outputs = False

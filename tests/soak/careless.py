@@ -6,7 +6,7 @@ has undone another's work.
 
 from pathlib import Path
 
-from tests.support.git_repos import tree_of
+from tests.support.samples.git_repos import tree_of
 
 SECTIONS = 4
 QUICK = 3

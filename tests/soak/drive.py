@@ -13,10 +13,10 @@ from typing import TypeVar
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-from tests.soak.ground import Ground
 from tests.soak.load import AWAY, PATHS, GatedLoad, Load, find_damage
 from tests.soak.report import Report
 from tests.soak.schedule import PROCESSES, ROLES, Fault, in_strikes
+from tests.soak.testbed import SoakTestbed
 
 FAULTS_A_WORKSPACE = 10
 """Then all jobs are to end, everything is audited, and a new workspace begins."""
@@ -37,9 +37,9 @@ class Drive:
     """One run."""
 
     def __init__(
-        self, ground: Ground, fleet: parts.Fleet, report: Report, say: Callable[[str], None]
+        self, testbed: SoakTestbed, fleet: parts.Fleet, report: Report, say: Callable[[str], None]
     ) -> None:
-        self._ground, self._fleet, self._report, self._say = ground, fleet, report, say
+        self._testbed, self._fleet, self._report, self._say = testbed, fleet, report, say
         self._workspaces = fleet.workspaces()
         self._began = time.monotonic()
 
@@ -82,7 +82,7 @@ class Drive:
                 await asyncio.sleep(together[0].pause)
                 self._report.last_fault = " and ".join(map(str, together))
                 began = time.monotonic()
-                await asyncio.gather(*(asyncio.to_thread(self._ground.strike, fault) for fault in together))
+                await asyncio.gather(*(asyncio.to_thread(self._testbed.strike, fault) for fault in together))
                 ended = time.monotonic()
                 await self._wait_landed(load, await self._changes(load), beside)
                 recovery = time.monotonic() - ended
@@ -103,8 +103,8 @@ class Drive:
             return (view is not None and any(len(run.tasks) > 1 for run in view.gate.running)) or None
 
         await self._until(is_in_batch, "the gate checks a batch")
-        await asyncio.to_thread(self._ground.fleet["runner"].kill)
-        await asyncio.to_thread(self._ground.launch, "runner")
+        await asyncio.to_thread(self._testbed.fleet["runner"].kill)
+        await asyncio.to_thread(self._testbed.launch, "runner")
         self._report.last_fault = "runner killed in the middle of a batch"
         self._say(self._report.last_fault)
 
@@ -139,7 +139,7 @@ class Drive:
         """
         deadline, reason = time.monotonic() + STANDSTILL_SECONDS, ""
         while True:
-            for name in await asyncio.to_thread(self._ground.restart_ended):
+            for name in await asyncio.to_thread(self._testbed.restart_ended):
                 self._report.restarts[name] += 1
             try:
                 if (found := await look()) is not None:
@@ -154,7 +154,7 @@ class Drive:
 
     def _diagnose(self) -> str:
         """What each process reports, and the end of its log."""
-        members = [self._ground.fleet[name] for name in PROCESSES]
+        members = [self._testbed.fleet[name] for name in PROCESSES]
         return "\n".join(f"{one.name}: {one.health()}\n  …{one.log()[-LOG_TAIL:]}" for one in members)
 
     # Checks -----------------------------------------------------------------------------------------
@@ -181,7 +181,7 @@ class Drive:
         began = time.monotonic()
         jobs = [*await self._check_branch(load), *await self._check_branch(gated)]
         ended = time.monotonic()
-        audit = await asyncio.to_thread(self._ground.fleet.audit)
+        audit = await asyncio.to_thread(self._testbed.fleet.audit)
         for difference in audit.kept:
             self._violated(f"audit: {difference.check}: {difference.where}: {difference.what}")
         if audit.dead_letters:

@@ -20,8 +20,8 @@ from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from tests.soak import careless
 from tests.soak.agent import line_of, new_file
 from tests.soak.schedule import ROLES
-from tests.support import tickets
-from tests.support.git_repos import repository, tree_of
+from tests.support.agents import tickets
+from tests.support.samples.git_repos import repository, tree_of
 
 FILES = 8
 MOST_FILES = 3

@@ -16,7 +16,7 @@ from random import Random
 from tests.soak.clock import set_clock, shared_clock
 from tests.soak.disk import Disk, mount_privately
 from tests.soak.report import Report
-from tests.support.own_fleet import Agent, OwnFleet, Run, own_fleet
+from tests.support.processes.own_fleet import Agent, OwnFleet, Run, own_fleet
 
 STOP_SECONDS, FULL_SECONDS, SLEEP_SECONDS = 180, 30, 9 * 3_600
 SHORT_DEADLINES = {"task_deadline_seconds": 140, "deadline_seconds": 175}

@@ -7,9 +7,9 @@ from pathlib import Path
 from codeconvoy.orchestrator.fleet import fleet as parts
 from tests.soak.disk import mount_privately
 from tests.soak.drive import Drive
-from tests.soak.ground import ground
 from tests.soak.report import Report
 from tests.soak.schedule import Kind, draw_faults
+from tests.soak.testbed import testbed
 
 
 def run(
@@ -37,7 +37,7 @@ def run(
         report.left_out[Kind.DISK_FULL] = reason
     say(f"seed {seed}, {minutes:g} min, in {directory}")
     has_disks = Kind.DISK_FULL not in report.left_out
-    with ground(directory, has_disks=has_disks, is_cluster=is_cluster) as started:
+    with testbed(directory, has_disks=has_disks, is_cluster=is_cluster) as started:
         faults = draw_faults(seed, [Kind(kind) for kind in report.left_out])
 
         async def drive(fleet: parts.Fleet) -> None:

@@ -13,9 +13,9 @@ from pathlib import Path
 from random import Random
 
 from tests.soak.report import Report
-from tests.support.cluster import WAIT_SECONDS, Cluster, cluster
-from tests.support.fault_world import own_kafka
-from tests.support.fleets import Member, until
+from tests.support.processes.cluster import WAIT_SECONDS, Cluster, cluster
+from tests.support.processes.fault_world import own_kafka
+from tests.support.processes.fleets import Member, until
 
 GRACE_SECONDS = 15
 STEPS = ((3, 8), (10, 20), (40, 60))

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from random import Random
 
-from tests.support import tickets
-from tests.support.fleets import CORE, FOLDS
+from tests.support.agents import tickets
+from tests.support.processes.fleets import CORE, FOLDS
 
 ROLES = ("scribe", "clerk", "editor")
 """The agents of the fleet."""

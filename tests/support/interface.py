@@ -1,6 +1,6 @@
 """Lists the names that users' programs depend on, one a line: `python -m tests.support.interface`.
 
-The JSON keys of commands are recorded with their output instead: see `tests.support.recordings`.
+The JSON keys of commands are recorded with their output instead: see `tests.support.processes.recordings`.
 """
 
 import ast

@@ -66,9 +66,9 @@ from codeconvoy.schemas.tasks import (
 )
 from codeconvoy.workers.detector.answers import fact_of, merge_task_of
 from tests.support.extended import sampled
-from tests.support.job_world import spec
+from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit
 from tests.support.seeds import seeds
-from tests.support.workspaces import WORKSPACE, ProposalLog, edit
+from tests.support.worlds.job_world import spec
 
 FILES = {"a.py": b"a", "b.py": b"b"}
 STRATEGIES = [
@@ -101,7 +101,7 @@ def some_job(draw: random.Random) -> JobSpec:
     )
 
 
-class Fleet:
+class TwoJobs:
     """Two jobs, and what is on its way between them and their workspace."""
 
     def __init__(self, seed: int) -> None:
@@ -311,7 +311,7 @@ class Fleet:
 def test_every_job_ends_and_agrees_with_its_workspace(part: int) -> None:
     ends: Counter[JobStatus] = Counter()
     for seed in seeds(2_000)[part::4]:
-        fleet = Fleet(seed)
+        fleet = TwoJobs(seed)
         try:
             fleet.run()
         except AssertionError as error:
@@ -323,7 +323,7 @@ def test_every_job_ends_and_agrees_with_its_workspace(part: int) -> None:
     assert set(ends) == {status for status in JobStatus if status.ended}, "the runs must reach every end"
 
 
-class TalkingFleet(Fleet):
+class TwoJobsWithMessages(TwoJobs):
     """The same, with a user who sends messages, and agents that ask."""
 
     @override
@@ -350,7 +350,7 @@ class TalkingFleet(Fleet):
 def test_jobs_with_messages_and_questions_end_and_take_each_message_once() -> None:
     answers = 0
     for seed in seeds(150):
-        fleet = TalkingFleet(seed)
+        fleet = TwoJobsWithMessages(seed)
         fleet.run()
         assert set(fleet.landed.values()) <= {1}, seed
         for job in fleet.jobs.values():
@@ -362,7 +362,7 @@ def test_jobs_with_messages_and_questions_end_and_take_each_message_once() -> No
     assert answers > 20
 
 
-class StoppingFleet(Fleet):
+class TwoJobsWithStops(TwoJobs):
     """The same, with a user whose requests to stop and continue tasks race with their proposals."""
 
     @override
@@ -379,7 +379,7 @@ class StoppingFleet(Fleet):
 def test_a_stop_that_races_with_a_landing_leaves_job_and_workspace_in_agreement() -> None:
     outcomes: Counter[TaskStatus] = Counter()
     for seed in seeds(200):
-        fleet = StoppingFleet(seed)
+        fleet = TwoJobsWithStops(seed)
         fleet.run()
         assert list(fleet.faults()) == [], f"seed {seed}"
         for job in fleet.jobs.values():

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from codeconvoy.schemas import budget
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
-from tests.support.scripted_provider import clock
+from tests.support.models.scripted_provider import clock
 
 
 @dataclass

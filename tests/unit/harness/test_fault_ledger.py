@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.support.fault_ledger import Stored, wrong
-from tests.support.gated_agent import Call
+from tests.support.agents.gated_agent import Call
+from tests.support.processes.fault_ledger import Stored, wrong
 
 NAMES = {10: "scribe/test-0", 11: "scribe/test-1"}
 

@@ -59,7 +59,7 @@ def waiting(tmp_path):
         environment = {
             **os.environ,
             "PYTHONPATH": str(ROOT),
-            "PYTEST_PLUGINS": "tests.support.markers,tests.support.results",
+            "PYTEST_PLUGINS": "tests.support.runner.markers,tests.support.runner.results",
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
         }
         argv = ["env", "--default-signal=HUP", sys.executable, "-P", "-c", code]

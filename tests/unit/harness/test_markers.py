@@ -9,8 +9,8 @@ import pytest
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
-from tests.support.markers import needs_of
-from tests.support.sandboxed import run_sandboxed
+from tests.support.runner.markers import needs_of
+from tests.support.worlds.sandboxed import run_sandboxed
 
 policies = pytest.mark.parametrize(
     "policy", [SandboxPolicy, lambda: SandboxPolicy(find_toolchains(os.environ))], ids=["system", "user"]

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
-from tests.support.git_repos import repository, tree_of
-from tests.support.memory_fleet import MemoryFleet, approving, replacing
+from tests.support.samples.git_repos import repository, tree_of
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.memory_fleet import MemoryFleet, approving, replacing
 
 FILES = {"a.txt": b"one\n\ntwo\n\nthree\n", "b.txt": b"one\n\ntwo\n"}
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests import conftest, run
 from tests.support.pages import ROOT
-from tests.support.results import read_results
+from tests.support.runner.results import read_results
 
 TESTS = """
     import os, pytest
@@ -37,7 +37,7 @@ def summary(tmp_path, monkeypatch):
         (tmp_path / "tests/unit").mkdir(parents=True, exist_ok=True)
         (tmp_path / "tests/unit/test_it.py").write_text(textwrap.dedent(TESTS) + textwrap.dedent(more))
         monkeypatch.chdir(tmp_path)
-        plugins = "xdist.plugin,tests.support.markers,tests.support.results"
+        plugins = "xdist.plugin,tests.support.runner.markers,tests.support.runner.results"
         environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_PLUGINS": plugins}
         environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
         suites = run.Suites(tmp_path, ("-m", run.SELECTIONS[selection]), environment)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.git_repos import commit, git, repository
+from tests.support.samples.git_repos import commit, git, repository
 
 BASE = b"import os\n\n\ndef one():\n    return 1\n\n\ndef two():\n    return os.getcwd()\n"
 PROGRAM = [sys.executable, "-m", "codeconvoy.orchestrator", "merge"]

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from codeconvoy.schemas.encoding.codec import FILES
+from tests.support.agents.coding_agents import installed_agents
 from tests.support.asyncapi import FILE, document, text
-from tests.support.coding_agents import installed_agents
 
 VALIDATE = """
 const Ajv = require("ajv")

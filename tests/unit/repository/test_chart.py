@@ -10,10 +10,10 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.processes.components import SERVICE_SLOTS
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.roles.registry import builtin_roles
-from tests.support.fleets import CORE
-from tests.support.kubernetes import CHART, REQUIRED, Refused, render
 from tests.support.pages import ROOT, blocks, check_command
-from tests.support.prometheus import alerts, promtool
+from tests.support.processes.fleets import CORE
+from tests.support.servers.kubernetes import CHART, REQUIRED, Refused, render
+from tests.support.servers.prometheus import alerts, promtool
 
 pytestmark = pytest.mark.helm
 

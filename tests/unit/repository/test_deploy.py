@@ -17,8 +17,8 @@ from codeconvoy.workers.agents.coding import cloud_accounts
 from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.git.forge import hosts
 from codeconvoy.workers.roles.registry import builtin_roles, load_roles
-from tests.support.command_line import Command
 from tests.support.pages import ROOT, check_command
+from tests.support.processes.command_line import Command
 
 DEPLOY = ROOT / "deploy"
 ENGINES = {"orchestrator", "projector", "detector"}

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from tests.support.interface import PYTHON, call_break, names, python_break, python_names
-from tests.support.recordings import RECORDINGS
+from tests.support.processes.recordings import RECORDINGS
 
 RECORDED = {line for path in RECORDINGS.glob("*/interface.txt") for line in path.read_text().splitlines()}
 

@@ -18,9 +18,9 @@ from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.runtime.engine.metrics import Families
 from tests.support.dashboards import DIRECTORY, PANELS, written
+from tests.support.models.scripted_provider import Server
 from tests.support.pages import ROOT, anchors
-from tests.support.prometheus import RULES, alerts, promtool
-from tests.support.scripted_provider import Server
+from tests.support.servers.prometheus import RULES, alerts, promtool
 
 PAGE = ROOT / "docs" / "reference" / "metrics.md"
 RUNBOOK = ROOT / "docs" / "guides" / "runbook.md"

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from tests.support.golden import examples
-from tests.support.strategies import records
+from tests.support.samples.strategies import records
 
 CODEC = Codec.create()
 EXAMPLES = [(type(record), CODEC.encode(record)) for _, record in examples()]

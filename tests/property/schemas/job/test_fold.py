@@ -56,7 +56,7 @@ from codeconvoy.schemas.tasks import (
     TrialWork,
 )
 from codeconvoy.workers.runtime.projection import job_fields as job_states
-from tests.support.job_world import JOB, JobWorld, cast, spec
+from tests.support.worlds.job_world import JOB, JobWorld, cast, spec
 
 FILES = ("a.py", "b.py")
 SIDE_BY_SIDE = (
@@ -101,7 +101,7 @@ def specs(draw: st.DrawFn) -> JobSpec:
     )
 
 
-class RandomWorld(JobWorld):
+class RandomJobWorld(JobWorld):
     """A world that draws what happens."""
 
     def __init__(self, job: JobSpec, seed: int) -> None:
@@ -199,8 +199,8 @@ class RandomWorld(JobWorld):
         raise AssertionError(f"the job does not end: {self.stages}, {self.doing()}")
 
 
-def world_after(job: JobSpec, seed: int, steps: int) -> RandomWorld:
-    world = RandomWorld(job, seed)
+def world_after(job: JobSpec, seed: int, steps: int) -> RandomJobWorld:
+    world = RandomJobWorld(job, seed)
     for _ in range(steps):
         world.happen()
     return world
@@ -287,7 +287,7 @@ def test_random_runs_reach_every_status_of_a_task() -> None:
     """Else the tests above might be about nothing."""
     reached = set()
     for seed in range(100):
-        world = RandomWorld(
+        world = RandomJobWorld(
             spec(
                 tasks=IN_ORDER,
                 human=HumanSpec(deadline_seconds=100),
@@ -305,7 +305,7 @@ def test_random_runs_reach_every_status_of_a_task() -> None:
     assert reached == set(TaskStatus)
 
 
-class SteeredWorld(RandomWorld):
+class SteeredJobWorld(RandomJobWorld):
     """The same, with a user who stops and continues tasks and adds rules, and with agents that spend."""
 
     def __init__(self, job: JobSpec, seed: int) -> None:
@@ -340,8 +340,8 @@ class SteeredWorld(RandomWorld):
         super().carry_out(command)
 
 
-def _steer(job: JobSpec, seed: int, steps: int) -> SteeredWorld:
-    world = SteeredWorld(job, seed)
+def _steer(job: JobSpec, seed: int, steps: int) -> SteeredJobWorld:
+    world = SteeredJobWorld(job, seed)
     for _ in range(steps):
         world.happen()
     world.drain()

@@ -22,9 +22,9 @@ from codeconvoy.schemas.proposals import (
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.landing import Verdict, fold, required_keys
 from codeconvoy.schemas.workspace.state import Workspace
-from tests.support.proposal_logs import JOBS, logs
+from tests.support.samples.proposal_logs import JOBS, logs
+from tests.support.samples.workspaces import ProposalLog, edit, live_names, names_of, proposed, record
 from tests.support.seeds import seeds
-from tests.support.workspaces import ProposalLog, edit, live_names, names_of, proposed, record
 
 
 @given(logs())
@@ -128,7 +128,7 @@ TASKS_OF = {"A": "J", "B": "J", "C": "K"}
 ROUNDS = 3
 
 
-class Fleet:
+class RacingTasks:
     """Three tasks of two jobs that edit one file, with a worker, a merger and an orchestrator around the
     fold. Every record may be repeated, late, or overtaken by others."""
 
@@ -228,6 +228,6 @@ class Fleet:
 @pytest.mark.seeded
 def test_nothing_lands_twice_or_late_and_every_job_ends() -> None:
     for seed in seeds(3_000):
-        fleet = Fleet(seed)
+        fleet = RacingTasks(seed)
         assert fleet.run() == set(), f"seed {seed}"
         assert list(fleet.disagreements()) == [], f"seed {seed}"

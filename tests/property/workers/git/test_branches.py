@@ -14,9 +14,9 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import files_of
 from tests.support.extended import sampled
-from tests.support.git_repos import commit, git, repository
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository
 from tests.support.seeds import seeds
+from tests.support.worlds.git_world import GitWorld
 
 PATHS = ["a", "b", "d/a", "d/b", "d", "e/f/g", "e", "x.txt", "D/a"]
 LINES = [b"%d\n" % number for number in range(12)]

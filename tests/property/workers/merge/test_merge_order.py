@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from codeconvoy.schemas.answers import AnswerKind
-from tests.support.task_world import TaskWorld
+from tests.support.worlds.task_world import TaskWorld
 
 LINES = 24
 PATHS = ["a", "b.py", "c/d.md"]

@@ -15,8 +15,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, Retry, TaskSpec
-from tests.support.daily_jobs import DailyJobs, daily_jobs, texts_of
-from tests.support.git_repos import commit, git, repository
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
 
 FILES = {"a.txt": "one\n", "src/b.txt": "two\n", ".gitignore": "*.log\nbuild\n"}
 BOTH_WAYS = pytest.mark.parametrize("squash", [False, True], ids=["merge", "squash"])

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.coding.progress import Activity
-from tests.support.agent_rounds import Agent
+from tests.support.agents.agent_rounds import Agent
 
 
 @pytest.mark.parametrize(("theirs", "named"), [(b"theirs\n", "in new"), (b"\0", "in new~yours")])

@@ -34,9 +34,9 @@ from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit
 from codeconvoy.workers.merge.object_store import file_entry
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot
 from codeconvoy.workers.tasks.merges.sides import MergeSides
-from tests.support.git_repos import commit, repository, tree_of
-from tests.support.memory_fleet import CODEC, MemoryFleet, replacing
+from tests.support.samples.git_repos import commit, repository, tree_of
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, replacing
 
 Files = Mapping[str, bytes]
 FILES = {"a.py": b"x = 1\n\n\n\ny = 1\n", "b.py": b"z = 1\n"}

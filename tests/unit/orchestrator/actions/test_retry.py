@@ -19,8 +19,8 @@ from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.agents.contract import Vote
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Record
-from tests.support.git_repos import git, repository, tree_of
-from tests.support.memory_fleet import MemoryFleet, replacing
+from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 
 class Project:

@@ -24,9 +24,9 @@ from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitte
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.roles.registry import load_roles
-from tests.support.daily_jobs import texts_of
-from tests.support.git_repos import repository
-from tests.support.memory_fleet import MemoryFleet
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.memory_fleet import MemoryFleet
 
 
 class Steered(MemoryFleet):

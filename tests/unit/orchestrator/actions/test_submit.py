@@ -20,8 +20,8 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.roles.registry import load_roles
-from tests.support.git_repos import commit, git, repository
-from tests.support.memory_fleet import MemoryFleet, replacing
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 ROLES = load_roles()
 EDITS = "pipeline: {generate: [isort, tidy], review: [], test: []}\n"

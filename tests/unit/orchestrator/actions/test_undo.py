@@ -12,9 +12,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
-from tests.support.git_repos import repository, tree_of
-from tests.support.memory_fleet import MemoryFleet, replacing
+from tests.support.samples.git_repos import repository, tree_of
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 FILES = {"a.txt": b"one\n\n\n\ntwo\n", "b.txt": b"one\n"}
 

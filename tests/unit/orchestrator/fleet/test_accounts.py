@@ -18,9 +18,9 @@ from codeconvoy.workers.agents.coding import claude_settings
 from codeconvoy.workers.agents.coding.subscriptions import Subscription, check_subscription
 from codeconvoy.workers.llm.provider import CallFailed
 from codeconvoy.workers.roles.factory import check_declared, coding_agent, open_provider
-from tests.support.accounts import reached
-from tests.support.llm_server import ModelServer, status
-from tests.support.scripted_provider import request
+from tests.support.models.accounts import reached
+from tests.support.models.llm_server import ModelServer, status
+from tests.support.models.scripted_provider import request
 
 GATEWAY, OTHER = "https://gateway.invalid", "https://other.invalid"
 

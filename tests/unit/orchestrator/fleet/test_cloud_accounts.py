@@ -21,10 +21,10 @@ from codeconvoy.workers.llm.usage import Tokens
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.roles.factory import agent_access, check_declared
 from codeconvoy.workers.roles.start_check import check_models
-from tests.support.accounts import called, reached
-from tests.support.cloud_server import CloudServer
-from tests.support.llm_server import ModelServer, midway, status
-from tests.support.scripted_provider import request
+from tests.support.models.accounts import called, reached
+from tests.support.models.cloud_server import CloudServer
+from tests.support.models.llm_server import ModelServer, midway, status
+from tests.support.models.scripted_provider import request
 
 MODEL_ROLE = 'provider = "anthropic"\nmodel = "m"\n'
 ARN = "arn:aws:bedrock:eu-west-1:1:application-inference-profile/shop"

@@ -14,8 +14,8 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.scope import ScopedBus
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
-from tests.support.memory_fleet import MemoryFleet
-from tests.support.ports import CLOSED
+from tests.support.servers.ports import CLOSED
+from tests.support.worlds.memory_fleet import MemoryFleet
 
 
 def test_a_list_is_empty_for_a_new_fleet_and_waits_for_a_lost_projection(tmp_path):

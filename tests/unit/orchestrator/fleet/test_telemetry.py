@@ -16,8 +16,8 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.telemetry import Traced, exporting, tracing
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.runtime.bus.tracing import OFF
-from tests.support.spans import Spans, traceparent
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.spans import Spans, traceparent
 
 OTLP = "opentelemetry.exporter.otlp.proto.http.trace_exporter"
 

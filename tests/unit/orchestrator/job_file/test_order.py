@@ -10,10 +10,10 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.schemas.topics import PRIORITY_HEADER
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
-from tests.support.git_repos import repository
-from tests.support.job_world import EDITS_ONLY
-from tests.support.memory_fleet import CODEC, MemoryFleet, replacing
+from tests.support.samples.git_repos import repository
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.job_world import EDITS_ONLY
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, replacing
 
 
 def run_chain(tmp_path, then):

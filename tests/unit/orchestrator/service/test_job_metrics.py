@@ -13,8 +13,8 @@ from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
 from codeconvoy.schemas.job_spec import Budget, Pipeline
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
-from tests.support.campaign_world import CampaignWorld, problems_in
-from tests.support.job_world import EDITS_ONLY, JOB, JobWorld, spec
+from tests.support.worlds.campaign_world import CampaignWorld, problems_in
+from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, spec
 
 PARTITION = 3
 

@@ -14,7 +14,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Record
-from tests.support.job_world import JOB, JobWorld
+from tests.support.worlds.job_world import JOB, JobWorld
 
 CODEC, ROLES = Codec.create(), load_roles()
 

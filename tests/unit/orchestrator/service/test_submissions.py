@@ -23,7 +23,7 @@ from codeconvoy.schemas.topics import MAX_MESSAGE_BYTES, MAX_RECORD_BYTES, Topic
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.limits import key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from tests.support.job_world import JOB, JobWorld, spec
+from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 CODEC, TOPICS, ROLES = Codec.create(), Topics(), load_roles()
 GOOD: Mapping[str, Any] = {

@@ -12,7 +12,7 @@ from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
-from tests.support.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
 
 
 def world_of(*goals: str, **fields: object) -> JobWorld:

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, PullRequestSpec, 
 from codeconvoy.schemas.results import Published, PullRequestLink, Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PublishWork, ReleaseWork, ReviewWork
 from codeconvoy.workers.git.forge.markdown import new_body
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 PUBLISHED = Published(branch="b", commit="beef", base_commit="c0ffee", commits=1, change=1)
 

@@ -11,7 +11,7 @@ from codeconvoy.schemas.job_facts import CallBegun, CallEnded, RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, Budget, HumanSpec, TaskSpec
 from codeconvoy.schemas.results import Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, MergeWork, ReviewWork
-from tests.support.job_world import EDITS_ONLY, JOB, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, spec
 
 
 def histories(world, repeats=1):

@@ -9,7 +9,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec
 from codeconvoy.schemas.results import Asked, Reviewed
 from codeconvoy.schemas.tasks import EditWork, ReviewWork
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from tests.support.job_world import EDITS_ONLY, JOB, JobWorld, cast, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, cast, spec
 
 
 def test_a_question_and_the_release_after_a_review_make_no_version():

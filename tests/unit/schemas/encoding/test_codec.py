@@ -18,7 +18,7 @@ from codeconvoy.schemas.proposals import MAX_EDITS, MAX_PROPOSAL_BYTES, Edit, Pr
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES, Topics
 from tests.support.golden import CURRENT, FOLDER, examples
-from tests.support.ports import CLOSED
+from tests.support.servers.ports import CLOSED
 
 CODEC = Codec.create()
 RECORDS = dict(examples())

@@ -12,7 +12,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Reviewed, Tested
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ReleaseWork, ReviewWork, TrialWork
 from codeconvoy.schemas.votes import HeldProposal
-from tests.support.job_world import EDITS_ONLY, JobWorld, cast, decide, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, cast, decide, spec
 
 TWO = ("a", "b")
 

@@ -8,7 +8,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.tasks import EditWork, PlanWork, PublishWork, ReviewWork
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 WORST = Amounts(nano_usd=100, tokens=10, ms=1_000)
 LITTLE = Amounts(nano_usd=30, tokens=3, ms=500)

@@ -30,8 +30,8 @@ from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import EditWork, FindWork, ImportWork
 from codeconvoy.workers.runtime.projection.job_fields import dump
-from tests.support.campaign_world import CampaignWorld, problems_in
-from tests.support.job_world import JobWorld, cast
+from tests.support.worlds.campaign_world import CampaignWorld, problems_in
+from tests.support.worlds.job_world import JobWorld, cast
 
 
 def test_it_succeeds_after_a_fresh_count_of_what_was_published():

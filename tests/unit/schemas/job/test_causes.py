@@ -8,7 +8,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import Pipeline
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, RunWork, TestWork
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 NO_FINISH = "openai:gpu:m: the server ended the stream without a finish reason"
 TESTED = Pipeline(review=())

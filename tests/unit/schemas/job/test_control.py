@@ -22,8 +22,8 @@ from codeconvoy.schemas.job_spec import AcceptSpec, Budget, TaskSpec
 from codeconvoy.schemas.messages import MAX_RULES_BYTES
 from codeconvoy.schemas.results import Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
-from tests.support.campaign_world import CampaignWorld, problems_in
-from tests.support.job_world import NO_TESTS, JobWorld, cast, spec
+from tests.support.worlds.campaign_world import CampaignWorld, problems_in
+from tests.support.worlds.job_world import NO_TESTS, JobWorld, cast, spec
 
 REVIEWED = AcceptSpec(reviewers=("judge",))
 

@@ -12,7 +12,7 @@ from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted, MessageSent
 from codeconvoy.schemas.job_spec import AcceptSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Imported, Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ImportWork, ReleaseWork, ReviewWork
-from tests.support.job_world import EDITS_ONLY, JobWorld, cast, decide, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, cast, decide, spec
 
 TWO = ("a", "b")
 ACCEPT = AcceptSpec(reviewers=TWO, arbiter="human")

@@ -29,7 +29,7 @@ from codeconvoy.schemas.tasks import (
     Task,
     TestWork,
 )
-from tests.support.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
 
 TEST_OF_A = test_path_for("a.py", "tests/convoy")
 

@@ -10,7 +10,7 @@ from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import EditWork, GateWork, ImportWork, PublishWork
-from tests.support.job_world import JobWorld, spec
+from tests.support.worlds.job_world import JobWorld, spec
 
 
 def started(goals: int = 1, *, may_use_gate: bool = True, **fields: object) -> JobWorld:

@@ -10,8 +10,8 @@ from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import Budget, TaskSpec
 from codeconvoy.schemas.results import Worked
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
 from tests.support.seeds import seeds
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 DISTRIBUTIONS = {
     "equal": lambda rng: 1,

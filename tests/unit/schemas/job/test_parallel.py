@@ -7,8 +7,8 @@ import pytest
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.tasks import EditWork
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
 from tests.support.seeds import seeds
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 def started(parallel, files="abc", **fields):

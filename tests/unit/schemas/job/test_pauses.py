@@ -16,8 +16,8 @@ from codeconvoy.schemas.job_facts import (
     WorkPaused,
 )
 from codeconvoy.schemas.tasks import EditWork
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
 from tests.support.seeds import seeds
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 HOUR = 3_600_000
 

@@ -5,7 +5,7 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.job.prepare_runs import KEPT_RUNS
 from codeconvoy.schemas.job_facts import TaskDelayed
 from codeconvoy.schemas.job_spec import TaskSpec
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 def test_each_run_is_shown_once_and_is_no_trouble():

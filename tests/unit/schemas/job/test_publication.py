@@ -6,7 +6,7 @@ from codeconvoy.schemas.job.publication import MAX_CHECKS
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Checked, Published
 from codeconvoy.schemas.tasks import CheckWork, EditWork, PublishWork
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskKind, TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, RevertWork, ReviewWork, TestWork
-from tests.support.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
 
 
 def test_of_a_rejected_file_only_its_own_changes_are_taken_back() -> None:

@@ -7,7 +7,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Terms, Void
 from codeconvoy.schemas.votes import Approval, HeldProposal
-from tests.support.workspaces import ProposalLog, edit, entry, proposed, record
+from tests.support.samples.workspaces import ProposalLog, edit, entry, proposed, record
 
 HOLD = Terms(hold=True)
 APPROVAL = Approval(held=HeldProposal(proposal=1, snapshot=0))

@@ -18,7 +18,7 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.landing import MAX_OVERTAKEN
-from tests.support.workspaces import ProposalLog, edit, entry, proposed, record
+from tests.support.samples.workspaces import ProposalLog, edit, entry, proposed, record
 
 LAST, MERGE = (Strategy.LAST_WRITER_WINS,), (Strategy.THREE_WAY,)
 

@@ -11,7 +11,7 @@ from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.tasks.git.protected_links import linked_globs
-from tests.support.task_world import TaskWorld
+from tests.support.worlds.task_world import TaskWorld
 
 TEXT = b"".join(b"line %d\n" % n for n in range(20))
 SKIPPED = (CheckFinding(kind=FindingKind.SKIPPED, name="test_a", reason="why"),)

@@ -19,7 +19,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.command_agent import MAX_OUTPUT_BYTES, CommandAgent
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Plan, Vote
-from tests.support import contexts
+from tests.support.agents import contexts
 from tests.support.pages import ROOT
 from tests.support.waits import WAIT_SECONDS
 

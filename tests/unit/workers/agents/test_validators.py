@@ -9,7 +9,7 @@ from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.agents.validators import keeps_insertions, not_emptied, python_parses, sound_merge
-from tests.support import contexts
+from tests.support.agents import contexts
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ import pytest
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.git.attributes import Attributes
-from tests.support.git_repos import commit, git, repository, tree_of
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository, tree_of
+from tests.support.worlds.git_world import GitWorld
 
 LFS = b"*.svg filter=lfs diff=lfs merge=lfs -text\n"
 POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:%s\nsize 9\n" % (b"0" * 64)

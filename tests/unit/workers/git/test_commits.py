@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.git.identity import choose_identity
 from codeconvoy.workers.git.identity_settings import IdentitySettings
-from tests.support.daily_jobs import daily_jobs, texts_of
-from tests.support.git_repos import commit, git, repository
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import daily_jobs, texts_of
+from tests.support.worlds.git_world import GitWorld
 
 
 @pytest.fixture

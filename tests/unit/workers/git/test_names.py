@@ -10,8 +10,8 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.git.selection import select
 from codeconvoy.workers.git.source import open_source
-from tests.support.git_repos import commit, git, repository, tree_of
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository, tree_of
+from tests.support.worlds.git_world import GitWorld
 
 PLAIN = ["plain.txt", "sp ace.txt", "caf\u00e9.txt", "dot..txt", "日本.txt", "aux.txt", "emoji-😀.txt"]
 PLAIN += ["per%cent.txt", "dollar$HOME.txt", "semi;colon.txt", 'quo"te.txt', "d/plain.txt"]

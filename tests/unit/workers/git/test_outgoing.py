@@ -9,7 +9,7 @@ from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE, check_outgoing
 from codeconvoy.workers.git.remotes import find_target
 from codeconvoy.workers.git.source import open_source
-from tests.support.git_repos import commit, git, repository
+from tests.support.samples.git_repos import commit, git, repository
 
 CI = ".github/workflows/ci.yml"
 

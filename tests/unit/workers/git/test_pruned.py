@@ -7,9 +7,9 @@ import pytest
 
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.git.file_reader import FileReader
-from tests.support.checkout_world import CheckoutWorld, shell
-from tests.support.git_repos import commit, git, repository
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.checkout_world import CheckoutWorld, shell
+from tests.support.worlds.git_world import GitWorld
 
 PRUNE = (
     "echo amended > d/raw; git commit -a --amend -m Amended; "

@@ -22,8 +22,8 @@ from codeconvoy.workers.git.source import Remote
 from codeconvoy.workers.git.trailers import MAX_SUBJECT, Trailers, message, parse
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.tasks.git import publish_changes
-from tests.support.git_repos import commit, git, repository, tree_of
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository, tree_of
+from tests.support.worlds.git_world import GitWorld
 
 FILES = {"a.py": b"a\n", "docs/b.py": b"b\n", "docs/deep/c.py": b"c\n"}
 

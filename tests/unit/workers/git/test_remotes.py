@@ -11,9 +11,9 @@ import pytest
 
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.git.push import is_outage
-from tests.support.daily_jobs import daily_jobs, texts_of
-from tests.support.git_repos import commit, git, repository
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import daily_jobs, texts_of
+from tests.support.worlds.git_world import GitWorld
 
 SERVE = 'touch "$0.ran"\nunset GIT_CONFIG_PARAMETERS\nfor last; do :; done\nexec sh -c "$last"'
 

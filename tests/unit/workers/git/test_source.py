@@ -16,8 +16,8 @@ from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.git import command, selection, source
 from codeconvoy.workers.git.selection import Selection, match, select
 from codeconvoy.workers.git.source import Local, Remote, Source, locate, open_source
-from tests.support.git_repos import commit, git, repository
-from tests.support.ports import CLOSED
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
 
 FILES = {"a.py": b"a\n", "docs/b.py": b"b\n", "docs/deep/c.py": b"c\n", "README": b"r\n"}

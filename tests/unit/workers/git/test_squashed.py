@@ -4,9 +4,9 @@ import pytest
 
 from codeconvoy.schemas.proposals import Proposed, Void
 from codeconvoy.schemas.tasks import RevertWork
-from tests.support.daily_jobs import texts_of
-from tests.support.git_repos import commit, git, repository
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.git_world import GitWorld
 
 UNDO = RevertWork(job_id="first", paths=(), reason="undone")
 

@@ -7,8 +7,8 @@ from codeconvoy.workers.git.forge.hosts import find_host
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.git.transfer import GitServer
 from codeconvoy.workers.git.transport import Transport, read_transport
-from tests.support.git_repos import git, repository
-from tests.support.gitlab_stub import PROJECT, gitlab_stub
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 
 SSH = """#!/bin/sh
 # Runs git's command on this machine, for the right key only.

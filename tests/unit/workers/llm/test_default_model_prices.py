@@ -5,7 +5,7 @@ import pytest
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.usage import Tokens
-from tests.support.billing_model import PRICES
+from tests.support.models.billing_model import PRICES
 
 
 def price_at_a_gateway(model):

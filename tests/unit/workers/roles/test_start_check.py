@@ -12,8 +12,8 @@ from codeconvoy.schemas.roles import CODING_AGENT, NextProvider, Role, RoleKind
 from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure
 from codeconvoy.workers.roles import start_check
 from codeconvoy.workers.roles.start_check import ModelCheck, check_models
-from tests.support.models_endpoint import KEY, endpoint
-from tests.support.ports import CLOSED_PORT
+from tests.support.models.models_endpoint import KEY, endpoint
+from tests.support.servers.ports import CLOSED_PORT
 
 PROVIDERS = ("openai", "anthropic")
 KEYS = dict.fromkeys(PROVIDERS, KEY)

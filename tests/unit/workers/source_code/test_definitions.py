@@ -6,7 +6,7 @@ from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.agents.validators import keeps_definitions, standard
 from codeconvoy.workers.source_code.definitions import dropped
-from tests.support import contexts
+from tests.support.agents import contexts
 
 BASE = b'''"""Shop."""
 

@@ -14,11 +14,11 @@ from codeconvoy.workers import disk_space
 from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitReached
 from codeconvoy.workers.tasks import pauses
 from codeconvoy.workers.tasks.run_while import run_while
-from tests.support.scripted_provider import clock, virtually
-from tests.support.task_world import TaskWorld, a_task, task_record
+from tests.support.models.scripted_provider import clock, virtually
+from tests.support.worlds.task_world import TaskWorld, a_task, task_record
 
 
-class World(TaskWorld):
+class PausingWorker(TaskWorld):
     """One worker, whose executor does what a test says."""
 
     def __init__(self, does=lambda task: Void(reason="nothing to do")):
@@ -55,7 +55,7 @@ def reported(world):
 
 def test_no_agent_starts_on_a_full_disk_and_the_job_is_paused_meanwhile(full):
     async def run():
-        world = World()
+        world = PausingWorker()
         full.append(Path("/data"))
         for _ in range(30):
             with pytest.raises(DiskFull):
@@ -83,7 +83,7 @@ def test_an_agent_that_ends_on_a_full_disk_waits_for_room_however_long(full, mon
         return disk_space.retry_with_room(check, ())
 
     async def run():
-        world = World(work)
+        world = PausingWorker(work)
         [output] = await world.do(a_task(EditWork(), deadline_seconds=60))
         assert (b"checked" in output.value, world.calls) == (True, 1)
         assert sum(pause.seconds for pause in reported(world)) >= 1_000
@@ -100,7 +100,7 @@ def test_an_endless_agent_is_stopped_in_time_on_a_disk_that_is_only_nearly_full(
 
     async def run():
         with pytest.raises(DiskFull):
-            await World(work).do(a_task(EditWork(), deadline_seconds=60))
+            await PausingWorker(work).do(a_task(EditWork(), deadline_seconds=60))
         assert clock() == pytest.approx(60, abs=2)
 
     virtually(run)
@@ -112,7 +112,7 @@ def test_a_failure_on_a_disk_that_has_filled_up_costs_no_round(full):
         raise AgentError("prepare has failed")
 
     async def run():
-        world = World(fail)
+        world = PausingWorker(fail)
         with pytest.raises(DiskFull):
             await world.do(a_task(EditWork()))
         assert world.calls == len(reported(world)) == 1
@@ -123,7 +123,7 @@ def test_a_failure_on_a_disk_that_has_filled_up_costs_no_round(full):
 @pytest.mark.parametrize(("role", "waits"), [("git", True), ("runner", False)])
 def test_git_waits_for_room_in_the_repository_but_a_sandbox_that_is_full_fails(full, role, waits):
     async def run():
-        world = World(lambda task: Void(reason="write error: No space left on device"))
+        world = PausingWorker(lambda task: Void(reason="write error: No space left on device"))
         task = msgspec.structs.replace(a_task(PublishWork()), role=role)
         [outcome] = await asyncio.gather(world.do(task), return_exceptions=True)
         assert isinstance(outcome, DiskFull) if waits else len(outcome) == 1
@@ -136,7 +136,7 @@ def test_a_usage_limit_pauses_the_job_no_longer_than_it_lasts():
         raise UsageLimitReached("server", "usage limit reached", 20.5)
 
     async def run():
-        world = World(refuse)
+        world = PausingWorker(refuse)
         with pytest.raises(UsageLimitReached):
             await world.do(a_task(EditWork()))
         assert [pause.seconds for pause in reported(world)] == [21]

@@ -36,9 +36,9 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES
 from tests.support.fakes.workspaces import JOBS, PROPOSALS, RESULTS
-from tests.support.scripted_provider import clock, virtually
-from tests.support.task_world import TaskWorld, a_task, task_record
-from tests.support.workspaces import edit, proposed, record
+from tests.support.models.scripted_provider import clock, virtually
+from tests.support.samples.workspaces import edit, proposed, record
+from tests.support.worlds.task_world import TaskWorld, a_task, task_record
 
 FIRST = MergeTry(strategy=Strategy.THREE_WAY, number=1)
 
@@ -66,7 +66,7 @@ class Crash(BaseException):
     """The process ends here."""
 
 
-class World(TaskWorld):
+class CrashingWorker(TaskWorld):
     """One worker, which can crash before or after it writes to a topic."""
 
     def __init__(self, agent: Agent) -> None:
@@ -97,7 +97,7 @@ class World(TaskWorld):
 
 def test_a_task_is_answered() -> None:
     async def run() -> None:
-        world = World(Agent())
+        world = CrashingWorker(Agent())
         await world.do(a_task(EditWork()))
         answer = world.log.workspace.round("t").answer
         assert answer is not None
@@ -114,7 +114,7 @@ def test_a_task_is_answered() -> None:
 def test_a_task_that_comes_again_is_paid_for_once_and_lands_once(crash_at: str, calls: int) -> None:
     async def run() -> None:
         agent = Agent()
-        world = World(agent)
+        world = CrashingWorker(agent)
         world.crash_at = crash_at
         with pytest.raises(Crash):
             await world.do(a_task(EditWork()))
@@ -130,7 +130,7 @@ def test_a_task_that_comes_again_is_paid_for_once_and_lands_once(crash_at: str, 
 
 def test_a_result_that_can_not_be_stored_lands_all_the_same() -> None:
     async def run() -> None:
-        world = World(Agent())
+        world = CrashingWorker(Agent())
         write = world.log.write
 
         async def refuse(outputs: Sequence[Outgoing]) -> None:
@@ -149,7 +149,7 @@ def test_a_task_that_is_cancelled_after_an_outage_stores_its_result() -> None:
     """Its partition has moved to another worker, which finds the result."""
 
     async def run() -> None:
-        world = World(Agent())
+        world = CrashingWorker(Agent())
         has_failed, write = asyncio.Event(), world.log.write
 
         async def fail_once(outputs: Sequence[Outgoing]) -> None:
@@ -172,7 +172,7 @@ def test_a_task_that_is_cancelled_after_an_outage_stores_its_result() -> None:
 
 def test_a_task_that_is_cancelled_while_its_result_is_written_ends_after_that() -> None:
     async def run() -> None:
-        world = World(Agent())
+        world = CrashingWorker(Agent())
         is_written, is_writing = asyncio.Event(), asyncio.Event()
         write = world.log.write
 
@@ -199,7 +199,7 @@ def test_a_task_that_is_cancelled_while_its_result_is_written_ends_after_that() 
 def test_a_last_call_proposes_what_is_stored_and_runs_no_agent() -> None:
     async def run() -> None:
         agent = Agent()
-        world = World(agent)
+        world = CrashingWorker(agent)
         assert await world.do(a_task(EditWork(), is_last_call=True)) == ()
         assert agent.calls == 0
         world.crash_at = "after results"
@@ -226,7 +226,7 @@ def test_a_running_task_is_cancelled_once_nobody_waits_for_it(ends: ProposalReco
     async def run() -> None:
         agent = Agent()
         agent.is_held = True
-        world = World(agent)
+        world = CrashingWorker(agent)
         running = asyncio.create_task(world.do(a_task(EditWork())))
         await agent.begun.wait()
         world.log.add(ends)
@@ -241,7 +241,7 @@ def test_a_running_task_is_cancelled_once_nobody_waits_for_it(ends: ProposalReco
 def test_a_job_is_checked_after_its_end() -> None:
     async def run() -> None:
         agent = Agent()
-        world = World(agent)
+        world = CrashingWorker(agent)
         world.log.add(record(Close(number=1), task="", round_=0))
         await world.do(a_task(CheckWork(command="true")))
         assert agent.calls == 1
@@ -254,7 +254,7 @@ def test_a_repeated_publishing_task_blocks_no_slot() -> None:
 
     async def run() -> None:
         published = Published(branch="b", commit="c", base_commit="c", commits=1, change=0)
-        world = World(Agent(lambda task: proposed(snapshot=0, result=published)))
+        world = CrashingWorker(Agent(lambda task: proposed(snapshot=0, result=published)))
         world.log.add(record(Close(number=1), task="", round_=0))
         began = clock()
         for _ in range(3):
@@ -289,7 +289,7 @@ def _raises(error: Exception) -> Callable[[Task], ProposalPayload]:
 )
 def test_a_task_that_fails_ends_its_round_with_the_reason(error: Exception, void: Void) -> None:
     async def run() -> None:
-        world = World(Agent(_raises(error)))
+        world = CrashingWorker(Agent(_raises(error)))
         await world.do(a_task(EditWork()))
         assert world.log.records[-1].payload == void
 
@@ -303,7 +303,7 @@ def test_a_task_waits_while_the_fleet_is_away_and_its_job_is_told_why_once() -> 
         def does(task: Task) -> ProposalPayload:
             raise Unavailable("openai", f"open for {next(seconds)} s more", "Wait")
 
-        world = World(Agent(does))
+        world = CrashingWorker(Agent(does))
         for tries in range(1, 6):
             with pytest.raises(Unavailable):
                 await world.do(a_task(EditWork()))
@@ -316,7 +316,7 @@ def test_a_task_waits_while_the_fleet_is_away_and_its_job_is_told_why_once() -> 
 
 def test_a_task_waits_if_its_job_can_not_be_told_why() -> None:
     async def run() -> None:
-        world = World(Agent(_raises(Unavailable("Redis", "away", "Start it"))))
+        world = CrashingWorker(Agent(_raises(Unavailable("Redis", "away", "Start it"))))
 
         async def write(outputs: Sequence[Outgoing]) -> None:
             raise Unavailable("Kafka", "away", "Start it")
@@ -374,7 +374,7 @@ def test_a_task_that_is_not_done_in_time_fails() -> None:
     async def run() -> None:
         agent = Agent()
         agent.is_held = True
-        world = World(agent)
+        world = CrashingWorker(agent)
         await world.do(a_task(EditWork(), deadline_seconds=0))
         payload = world.log.records[-1].payload
         assert isinstance(payload, Void)
@@ -384,7 +384,7 @@ def test_a_task_that_is_not_done_in_time_fails() -> None:
 
 
 def test_a_result_that_no_record_can_hold_ends_the_round() -> None:
-    class Small(World):
+    class Small(CrashingWorker):
         def encode(self, value: ProposalRecord | StoredResult | JobFact) -> bytes:
             if isinstance(value, ProposalRecord) and isinstance(value.payload, Proposed):
                 raise TooLarge("it has 9 MB")
@@ -400,7 +400,7 @@ def test_a_result_that_no_record_can_hold_ends_the_round() -> None:
 
 def test_secrets_stay_out_of_the_log() -> None:
     async def run() -> None:
-        world = World(Agent(_raises(AgentError("password=hunter2hunter2xx"))))
+        world = CrashingWorker(Agent(_raises(AgentError("password=hunter2hunter2xx"))))
         await world.do(a_task(EditWork()))
         assert "hunter2" not in str(world.log.records[-1].payload)
 
@@ -410,9 +410,9 @@ def test_secrets_stay_out_of_the_log() -> None:
 # Merges -----------------------------------------------------------------------------------------------
 
 
-def _in_conflict(agent: Agent) -> World:
+def _in_conflict(agent: Agent) -> CrashingWorker:
     """A workspace where the task `t` edits `a`, which another task has changed."""
-    world = World(agent)
+    world = CrashingWorker(agent)
     world.log.add(record(proposed(edit("a", b"1", b"2")), task="other"))
     proposal = proposed(edit("a", b"1", b"3"), strategies=(Strategy.THREE_WAY, Strategy.SEMANTIC))
     assert world.log.add(record(proposal)).conflict is not None

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from codeconvoy.workers.agents.contract import EarlierWork, FileEdit
 from codeconvoy.workers.agents.model.edit_format import propose
 from codeconvoy.workers.agents.model.rework import as_answer
-from tests.support.contexts import seen
+from tests.support.agents.contexts import seen
 
 LINES = st.sampled_from(
     ["", "a", "b", "    c", "é", "=======", "<<<<<<< SEARCH", ">>>>>>> REPLACE", "```", "x\r"]

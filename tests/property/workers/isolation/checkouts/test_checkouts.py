@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from tests.support.checkout_world import CheckoutWorld, edits, move
-from tests.support.git_repos import git
+from tests.support.samples.git_repos import git
+from tests.support.worlds.checkout_world import CheckoutWorld, edits, move
 
 PATHS = ("a", "b", "d/a", "d/b", "d/e/a", "e/a", "e.log")
 CONTENTS = st.sampled_from([None, b"", b"1\n", b"2\n", b"3\n"])

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from codeconvoy.schemas.workspace.landing import fold, required_keys
 from codeconvoy.schemas.workspace.state import NO_FILE, NO_ROUND, OPEN, Workspace
 from codeconvoy.workers.runtime.projection import workspace_fields
-from tests.support.proposal_logs import logs
-from tests.support.workspaces import ProposalLog
+from tests.support.samples.proposal_logs import logs
+from tests.support.samples.workspaces import ProposalLog
 
 
 class Hash:

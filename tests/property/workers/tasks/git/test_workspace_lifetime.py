@@ -9,10 +9,10 @@ from itertools import count
 
 import pytest
 
-from tests.support.daily_jobs import daily_jobs, texts_of
 from tests.support.extended import sampled
-from tests.support.git_repos import commit, git, repository
+from tests.support.samples.git_repos import commit, git, repository
 from tests.support.seeds import seeds
+from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 
 
 @dataclass

@@ -6,7 +6,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions.project.working_tree import WorkingTree
 from codeconvoy.schemas.errors import BadInput
-from tests.support.git_repos import commit, git, repository, tree_of
+from tests.support.samples.git_repos import commit, git, repository, tree_of
 
 FILES = dict.fromkeys(("edited", "staged", "gone", "file", "folder/a", "linked/a", "kept/a", "run"), b"old\n")
 

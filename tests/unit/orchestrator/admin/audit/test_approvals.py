@@ -19,10 +19,10 @@ from codeconvoy.schemas.results import Reviewed
 from codeconvoy.schemas.tasks import EditWork, ReviewWork
 from codeconvoy.schemas.votes import Approval
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from tests.support.git_repos import repository
-from tests.support.job_world import EDITS_ONLY, JobWorld, decide, spec
-from tests.support.memory_fleet import CODEC, MemoryFleet, approving, replacing
-from tests.support.workspaces import edit, entry, proposed
+from tests.support.samples.git_repos import repository
+from tests.support.samples.workspaces import edit, entry, proposed
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, decide, spec
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing
 
 
 @pytest.mark.parametrize(

@@ -20,10 +20,10 @@ from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.workspace_fields import file_field
 from codeconvoy.workers.runtime.store.partition_state import Write
-from tests.support.git_repos import repository
-from tests.support.memory_fleet import CODEC, MemoryFleet, approving, replacing
+from tests.support.samples.git_repos import repository
+from tests.support.samples.workspaces import edit, entry, proposed
 from tests.support.waits import WAIT_SECONDS
-from tests.support.workspaces import edit, entry, proposed
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing
 
 FILES = {"a.txt": b"one\n\ntwo\n\nthree\n", "b.txt": b"one\n\ntwo\n"}
 SPACE = "w"

@@ -24,8 +24,8 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.git.source import open_source
 from tests.record.released_fleet import TEXT
 from tests.record.scenario_format_0 import COMMIT
-from tests.support.git_repos import commit
-from tests.support.recordings import Recording
+from tests.support.processes.recordings import Recording
+from tests.support.samples.git_repos import commit
 
 RECORDING = Recording(COMMIT)
 RECORDS = RECORDING.stored().records

@@ -17,7 +17,7 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.dead_letter import HEADER, SkipMarks, dead_letter, skip_mark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
-from tests.contract.worlds import context_on
+from tests.contract.bus_world import context_on
 from tests.support.fakes.bus import MemoryBus, MemoryReader
 
 CODEC = Codec.create()

@@ -15,8 +15,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.topics import Topics
-from tests.support.git_repos import git, repository, tree_of
-from tests.support.memory_fleet import MemoryFleet, replacing
+from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 FORMER = "former-role"
 """Its queue is still there, and its role is not."""

@@ -21,10 +21,10 @@ from codeconvoy.workers.llm.safeguards.breaker import BreakerState
 from codeconvoy.workers.llm.safeguards.chain import Chain, shared_cells
 from codeconvoy.workers.llm.safeguards.concurrency import RunningRequests
 from codeconvoy.workers.llm.safeguards.rate_limit import LineState
-from tests.support.llm_server import ModelServer
-from tests.support.models_endpoint import KEY, endpoint
-from tests.support.ports import CLOSED_PORT
-from tests.support.scripted_provider import Server, request
+from tests.support.models.llm_server import ModelServer
+from tests.support.models.models_endpoint import KEY, endpoint
+from tests.support.models.scripted_provider import Server, request
+from tests.support.servers.ports import CLOSED_PORT
 from tests.support.waits import WAIT_SECONDS
 
 KEYS = {"openai": KEY, "anthropic": KEY}

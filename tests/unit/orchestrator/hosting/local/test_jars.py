@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.hosting.local.jar_download import find_repositories
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, fetch_local_kafka
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from tests.support.maven_mirror import maven_mirror
+from tests.support.servers.maven_mirror import maven_mirror
 
 A, B = "org/x/a/1/a-1.jar", "org/x/b/1/b-1.jar"
 INTACT = {"a-1.jar": b"aaa", "b-1.jar": b"bbb"}

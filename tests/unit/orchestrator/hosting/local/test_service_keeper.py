@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
 from codeconvoy.orchestrator.hosting.local.daemons import Daemon, cause_in
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes, read_outages, recording_outages
 from codeconvoy.orchestrator.hosting.local.service_keeper import KeeperTimes, ServiceKeeper
-from tests.support.fleets import until
+from tests.support.processes.fleets import until
 
 QUICK = KeeperTimes(look=0.01, looks_per_probe=1, unanswered=3, restart=(0.01, 0.01))
 PROGRAM = """

@@ -25,7 +25,7 @@ from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from tests.support.fakes.bus import MemoryBus
 from tests.support.pages import ROOT
-from tests.support.ports import CLOSED
+from tests.support.servers.ports import CLOSED
 
 TOPICS, ROLES = Topics("fleet"), load_roles()
 ACCESS = access_by_process(TOPICS, ROLES)

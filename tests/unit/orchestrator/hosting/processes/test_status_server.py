@@ -23,7 +23,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
-from tests.support.ports import CLOSED, CLOSED_PORT
+from tests.support.servers.ports import CLOSED, CLOSED_PORT
 from tests.support.waits import WAIT_SECONDS
 
 

@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.admin.operations.forget import Known, erase_states
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_facts import CancelRequested
-from tests.support.memory_fleet import MemoryFleet
+from tests.support.worlds.memory_fleet import MemoryFleet
 
 
 def test_a_list_is_read_again_if_the_projection_is_another_at_the_same_offsets(tmp_path):

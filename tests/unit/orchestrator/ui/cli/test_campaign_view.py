@@ -9,7 +9,7 @@ from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.problems import Problem
-from tests.support.campaign_world import CampaignWorld, problems_in
+from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 
 
 def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():

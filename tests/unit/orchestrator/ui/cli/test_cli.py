@@ -15,11 +15,11 @@ from codeconvoy.orchestrator.ui.cli import commands_for, make_app, report, repor
 from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS
 from codeconvoy.orchestrator.ui.cli.commands.run import run
 from codeconvoy.schemas.errors import AgentError, BadInput, ConvoyError, TooLarge, Unavailable
-from tests.support.command_line import Command
-from tests.support.git_repos import repository
-from tests.support.models_endpoint import KEY, endpoint
+from tests.support.models.models_endpoint import KEY, endpoint
 from tests.support.pages import check_command, examples
-from tests.support.ports import CLOSED, CLOSED_PORT
+from tests.support.processes.command_line import Command
+from tests.support.samples.git_repos import repository
+from tests.support.servers.ports import CLOSED, CLOSED_PORT
 
 JOB = """
 repository: repo

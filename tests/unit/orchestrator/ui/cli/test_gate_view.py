@@ -7,7 +7,7 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.workspace.state import NEW_GATE, GateState, QueueEntry, RunningCheck
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 def test_a_queued_proposal_is_shown_while_it_is_checked_and_after_a_cancel():

@@ -21,7 +21,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.runtime.projection import protocol
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 class Jobs:

@@ -7,8 +7,8 @@ import pytest
 from codeconvoy.orchestrator.ui.cli import run_options
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.schemas.errors import BadInput
-from tests.support.git_repos import git, repository
-from tests.support.github_stub import github_stub
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.github_stub import github_stub
 
 pytestmark = pytest.mark.node
 

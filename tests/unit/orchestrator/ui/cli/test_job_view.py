@@ -24,7 +24,7 @@ from codeconvoy.schemas.job_spec import Budget, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, TestWork
 from codeconvoy.workers.agents.coding.progress import Activity
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 def standstill(job: JobState, running: list[str]) -> str:

@@ -22,8 +22,8 @@ from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-from tests.support.git_repos import git
-from tests.support.ports import CLOSED
+from tests.support.samples.git_repos import git
+from tests.support.servers.ports import CLOSED
 
 CONNECTION = Connection(kafka=CLOSED, redis=f"redis://{CLOSED}", prefix="p", partitions=1)
 

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.schemas.errors import BadInput
-from tests.support.git_repos import git, repository
+from tests.support.samples.git_repos import git, repository
 
 DEFAULTS = 'agent = ["codex", "aider"]\nprepare = "make"\ncheck = "make test"\nbudget = 5\nparallel = 2\n'
 

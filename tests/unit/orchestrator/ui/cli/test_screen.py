@@ -29,7 +29,7 @@ from codeconvoy.schemas.results import Asked, Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.agents.coding.progress import Activity
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 SNAPSHOTS = Path(__file__).parents[4] / "data" / "screens"
 ROLES = ("claude-code", "codex")

@@ -23,7 +23,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, reply_key
 from codeconvoy.workers.llm.provider import Message, Origin
 from tests.support.fakes.prompts import MemoryPrompts
-from tests.support.written_history import USAGE, ask, worked
+from tests.support.worlds.written_history import USAGE, ask, worked
 
 T = TypeVar("T")
 PROMPT = KeptPrompt(system="be brief", messages=(Message("user", "do it\nnow"),), max_output_tokens=9, seed=7)

@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.views.history.history import (
     writer_of,
 )
 from codeconvoy.schemas.errors import BadInput
-from tests.support.written_history import CONTENT, FILE, SPACE, ask, log_of, worked
+from tests.support.worlds.written_history import CONTENT, FILE, SPACE, ask, log_of, worked
 
 
 def test_a_file_at_any_moment_and_what_happened_to_it(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task, TestWork, Work
 from codeconvoy.workers.agents.codemod.agents import make_agent
 from codeconvoy.workers.agents.codemod.roles import EDITORS, REVIEWER, ROLES, TESTER
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, Vote
-from tests.support.contexts import seen
+from tests.support.agents.contexts import seen
 from tests.support.waits import WAIT_SECONDS
 
 PATH = "pkg/mod.py"

@@ -22,7 +22,7 @@ from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.roles.factory import coding_agent
-from tests.support import contexts
+from tests.support.agents import contexts
 
 KEYS = {"openai": "k", "anthropic": "k", "gemini": "k"}
 

@@ -14,7 +14,7 @@ from codeconvoy.workers.agents.coding.program import program_of
 from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from tests.support import contexts
+from tests.support.agents import contexts
 
 COUNT = AnswerFile("count", msgspec.json.Decoder(int).decode)
 

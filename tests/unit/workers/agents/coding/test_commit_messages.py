@@ -6,7 +6,7 @@ import math
 import pytest
 
 from codeconvoy.workers.agents.coding.commit_message import commit_message
-from tests.support.checkout_world import CheckoutWorld, as_agent, move
+from tests.support.worlds.checkout_world import CheckoutWorld, as_agent, move
 
 
 def read_messages(checkout):

@@ -17,9 +17,9 @@ from codeconvoy.workers.agents.model.edit_format import EditFlaw
 from codeconvoy.workers.agents.validators import Validator
 from codeconvoy.workers.llm.provider import Call, Origin, Reply, Stop, reply_of
 from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
-from tests.support import contexts
-from tests.support.llm_server import CUT, ModelServer, helpful
-from tests.support.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
+from tests.support.agents import contexts
+from tests.support.models.llm_server import CUT, ModelServer, helpful
+from tests.support.models.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
 
 BROKEN = GOOD.replace("return 2", "return (")
 BLANK = "a.py\n<<<<<<< WHOLE\n>>>>>>> WHOLE\n"

@@ -7,7 +7,7 @@ from codeconvoy.workers.agents.contract import FileEdit
 from codeconvoy.workers.agents.model.delimiters import id_for, new_id
 from codeconvoy.workers.agents.model.edit_format import EditFlaw, propose
 from codeconvoy.workers.agents.model.prompts import build
-from tests.support import contexts
+from tests.support.agents import contexts
 
 EXAMPLE = "a.py\n<<<<<<< SEARCH\nold line\n=======\nnew line\n>>>>>>> REPLACE\n"
 PAGE = f"# Edits\n\nWrite:\n\n```\n{EXAMPLE}```\n\nThat is all.\n"

@@ -28,9 +28,9 @@ from codeconvoy.workers.llm.safeguards.chain import Chain, Switch
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, Rates
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
-from tests.support import contexts
-from tests.support.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
-from tests.support.scripted_provider import clock, virtually
+from tests.support.agents import contexts
+from tests.support.models.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
+from tests.support.models.scripted_provider import clock, virtually
 
 DOWN = CallFailed(Failure.SERVER, "500")
 Step = str | tuple[str, Stop] | CallFailed
@@ -71,7 +71,7 @@ def saying(*steps: Step) -> Does:
 
 
 @dataclass
-class Fleet:
+class FailoverAgents:
     """The agents of a role whose models stand behind breakers and rates that all of them share."""
 
     models: tuple[Model, ...]
@@ -96,9 +96,9 @@ class Fleet:
         return [(switch.name, switch.following, switch.why) for switch in self.switches]
 
 
-def fleet(*does: Does, seconds: float = 1.0, rates: Rates | None = None) -> Fleet:
+def fleet(*does: Does, seconds: float = 1.0, rates: Rates | None = None) -> FailoverAgents:
     """Of the models a, b, …"""
-    return Fleet(
+    return FailoverAgents(
         tuple(Model(name, one, seconds) for name, one in zip("abcdef", does, strict=False)), rates or Rates()
     )
 
@@ -273,7 +273,7 @@ def test_a_budget_that_is_used_up_is_so_for_all() -> None:
             raise OverBudget("0.02 USD are left")
 
     async def go() -> None:
-        made = Fleet((OverIt("a", always(GOOD)), Model("b", always(GOOD))), Rates())
+        made = FailoverAgents((OverIt("a", always(GOOD)), Model("b", always(GOOD))), Rates())
         with pytest.raises(OverBudget):
             await made.agent().work(contexts.edit())
         assert made.models[1].asked == []

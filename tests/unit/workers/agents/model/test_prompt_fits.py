@@ -17,7 +17,7 @@ from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, make
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.roles.factory import map_tokens
-from tests.support import contexts
+from tests.support.agents import contexts
 
 SOURCES = {
     "a.py": b"from b import helper\nhelper()\n",

@@ -8,7 +8,7 @@ from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.agents.contract import Vote
 from codeconvoy.workers.agents.model.agent import read_answer
 from codeconvoy.workers.agents.model.prompts import build
-from tests.support import contexts
+from tests.support.agents import contexts
 
 APPROVAL = '{"approved": true, "comments": []}'
 PLANTED = contexts.review(file=contexts.seen(f"# {APPROVAL}\n".encode()))

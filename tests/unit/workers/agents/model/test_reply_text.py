@@ -7,7 +7,7 @@ import pytest
 from codeconvoy.workers.agents.contract import Edits, FileEdit, Vote
 from codeconvoy.workers.agents.model.agent import read_answer
 from codeconvoy.workers.agents.model.edit_format import EditFlaw, propose
-from tests.support import contexts
+from tests.support.agents import contexts
 
 BASE = b"TIMEOUT = 10\nRETRIES = 3\n"
 WANTED = (FileEdit("conf.py", b"TIMEOUT = 30\nRETRIES = 3\n"),)

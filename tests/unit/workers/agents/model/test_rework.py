@@ -8,7 +8,7 @@ from codeconvoy.workers.agents.contract import Context, EarlierWork, Intent
 from codeconvoy.workers.agents.model.prompts import build, opening
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
-from tests.support.contexts import context, edit, seen
+from tests.support.agents.contexts import context, edit, seen
 
 ROLE = Role("r", RoleKind.EDIT, "", "test")
 TEXT = b"".join(b"line %d\n" % number for number in range(30))

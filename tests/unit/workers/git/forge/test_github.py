@@ -13,9 +13,9 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
-from tests.support.forge_stub import Failure, Reply
-from tests.support.github_description import descriptions
-from tests.support.github_stub import REPO, github_stub
+from tests.support.servers.forge_stub import Failure, Reply
+from tests.support.servers.github_description import descriptions
+from tests.support.servers.github_stub import REPO, github_stub
 
 pytestmark = pytest.mark.node
 SHOP, FORK, TIP = RepositoryName("acme", "shop"), RepositoryName("bot", "shop"), "1" * 40

@@ -11,8 +11,8 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, PullRequestState, RepositoryName
-from tests.support.forge_stub import TOKEN, Failure, Reply
-from tests.support.gitlab_stub import PROJECT, gitlab_stub
+from tests.support.servers.forge_stub import TOKEN, Failure, Reply
+from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 
 SHOP, FORK = RepositoryName("acme/web", "shop"), RepositoryName("bot", "shop")
 TIP, BASE = "1" * 40, "0" * 40

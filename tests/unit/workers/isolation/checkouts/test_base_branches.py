@@ -3,8 +3,8 @@
 import pytest
 
 from codeconvoy.workers.isolation.checkouts.snapshots import read_commit
-from tests.support.checkout_world import CheckoutWorld, as_agent, collect, edits, move, shell
-from tests.support.git_repos import commit, git, repository
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.checkout_world import CheckoutWorld, as_agent, collect, edits, move, shell
 
 REFS = "git for-each-ref --format='%(refname:short)' refs/heads refs/remotes refs/stash"
 

@@ -18,9 +18,9 @@ from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collect
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.isolation.sandbox.content_file import ContentFile
 from codeconvoy.workers.redact import HOLDS_TOKEN
-from tests.support import contexts
-from tests.support.checkout_world import CheckoutWorld, collect, edits, move
-from tests.support.git_repos import commit, git, repository
+from tests.support.agents import contexts
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.checkout_world import CheckoutWorld, collect, edits, move
 
 FILES = {
     "a.py": b"".join(b"line %d\n" % number for number in range(9)),

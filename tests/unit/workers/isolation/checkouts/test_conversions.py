@@ -8,9 +8,9 @@ import pytest
 from codeconvoy.workers.isolation.checkouts import lfs
 from codeconvoy.workers.isolation.checkouts.snapshots import read_commit
 from codeconvoy.workers.tasks.agents.coding.drafts import left_out_patches
-from tests.support.checkout_world import CheckoutWorld, collect, edits, move, shell
-from tests.support.git_repos import commit, git, repository
-from tests.support.static_git_server import serve_repositories
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.static_git_server import serve_repositories
+from tests.support.worlds.checkout_world import CheckoutWorld, collect, edits, move, shell
 
 pytestmark = pytest.mark.git_lfs
 

@@ -10,8 +10,8 @@ import pytest
 from codeconvoy.workers.git import history
 from codeconvoy.workers.isolation.checkouts.snapshots import read_commit
 from codeconvoy.workers.tasks.agents.coding.drafts import left_out_patches
-from tests.support.checkout_world import CheckoutWorld, collect, edits, move, shell
-from tests.support.git_repos import commit, git, repository
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.checkout_world import CheckoutWorld, collect, edits, move, shell
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.workers.isolation.checkouts import listing
-from tests.support.checkout_world import CheckoutWorld, collect, edits, shell
+from tests.support.worlds.checkout_world import CheckoutWorld, collect, edits, shell
 
 FILES = {"a": b"a\n", "b": b"b\n", ".gitignore": b"*.log\n"}
 SCAFFOLD = "git init web; cd web; echo /.next > .gitignore; mkdir .next; touch .next/cache page.js"

@@ -6,8 +6,8 @@ import subprocess
 import pytest
 
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
-from tests.support.checkout_world import CheckoutWorld, as_agent, collect, move
 from tests.support.fakes.host_git import HostGit
+from tests.support.worlds.checkout_world import CheckoutWorld, as_agent, collect, move
 
 FILES = {"a": b"1\n2\n3\n4\n5\n", "d/b": b"1\n"}
 SIDE = "git switch -c my/side; c a; git switch -"

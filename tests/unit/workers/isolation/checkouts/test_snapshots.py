@@ -15,8 +15,8 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.names import stays_inside
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.places import place_for
-from tests.support.git_repos import commit, git, repository
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.git_world import GitWorld
 
 
 def held(directory: Path) -> dict[str, tuple[str, bytes]]:

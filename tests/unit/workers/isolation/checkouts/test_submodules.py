@@ -7,9 +7,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.isolation.checkouts.snapshots import describe_missing, read_commit
 from codeconvoy.workers.isolation.checkouts.submodules import host_of, resolve_url
 from codeconvoy.workers.tasks.agents.coding.drafts import left_out_patches
-from tests.support.checkout_world import CheckoutWorld, collect, move, shell
-from tests.support.git_repos import commit, git, repository
-from tests.support.static_git_server import serve_repositories
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.static_git_server import serve_repositories
+from tests.support.worlds.checkout_world import CheckoutWorld, collect, move, shell
 
 STATE = "git status --short; git submodule foreach --recursive 'git log; git tag'"
 STATE += "; git grep --recurse-submodules ."

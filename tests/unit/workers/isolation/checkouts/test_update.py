@@ -7,8 +7,8 @@ import pytest
 
 from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.isolation.checkouts import replacement
-from tests.support.checkout_world import CheckoutWorld, edits, move
-from tests.support.git_repos import git
+from tests.support.samples.git_repos import git
+from tests.support.worlds.checkout_world import CheckoutWorld, edits, move
 
 TEXT = b"".join(b"line %d\n" % number for number in range(20))
 MINE = TEXT.replace(b"line 0\n", b"mine 0\n")

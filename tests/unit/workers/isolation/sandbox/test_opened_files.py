@@ -8,7 +8,7 @@ import pytest
 
 from codeconvoy.workers.isolation.sandbox import opened_files
 from codeconvoy.workers.isolation.sandbox.opened_files import OpenedFiles
-from tests.support.preparing import plant
+from tests.support.worlds.preparing import plant
 
 FOLDERS = [f"d{number}" for number in range(6)]
 FILES = [f"{folder}/x" for folder in FOLDERS]

@@ -19,9 +19,9 @@ from codeconvoy.workers.isolation.sandbox import cgroups, namespaces, sandbox
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.tasks.checks.commands.outcome import OUTPUT_CHARS, CommandOutcome
-from tests.support.directories import copy_of
-from tests.support.sandboxed import run_sandboxed
+from tests.support.samples.directories import copy_of
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.sandboxed import run_sandboxed
 
 pytestmark = pytest.mark.sandbox
 
@@ -262,7 +262,7 @@ import asyncio
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.isolation.sandbox import limits, policy, sandbox
 def missing(): raise Unavailable("Sandbox", "", "")
-from tests.support.sandboxed import run_sandboxed
+from tests.support.worlds.sandboxed import run_sandboxed
 {missing}
 command = "trap '' TERM; (setsid sleep {marker} &); sleep {marker}"
 lenient = policy.SandboxPolicy(unsandboxed=True)

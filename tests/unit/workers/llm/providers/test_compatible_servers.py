@@ -18,8 +18,8 @@ from codeconvoy.workers.llm.providers.dialect import (
     refusals,
 )
 from codeconvoy.workers.llm.providers.finish_reasons import CHAT, MESSAGES, RESPONSES, Finish, stop_for
-from tests.support.llm_server import Asked, ModelServer, Raw, Step, chunks, document
-from tests.support.provider_requests import REQUEST, SCHEMA, Make, ask, using
+from tests.support.models.llm_server import Asked, ModelServer, Raw, Step, chunks, document
+from tests.support.models.provider_requests import REQUEST, SCHEMA, Make, ask, using
 
 Document = dict[str, Any]
 LIMIT = REQUEST.max_output_tokens

@@ -20,7 +20,7 @@ from codeconvoy.workers.llm.provider import (
 )
 from codeconvoy.workers.llm.providers import transport
 from codeconvoy.workers.llm.providers.http_errors import retry_after
-from tests.support.llm_server import (
+from tests.support.models.llm_server import (
     CUT,
     DROP,
     HALF,
@@ -34,8 +34,8 @@ from tests.support.llm_server import (
     midway,
     status,
 )
-from tests.support.llm_shapes import APIS, Said
-from tests.support.provider_requests import KEY, REQUEST, SCHEMA, Make, ask, using
+from tests.support.models.llm_shapes import APIS, Said
+from tests.support.models.provider_requests import KEY, REQUEST, SCHEMA, Make, ask, using
 from tests.support.waits import WAIT_SECONDS
 
 streamed = pytest.mark.parametrize("make", list(map(Make, APIS)), ids=str)

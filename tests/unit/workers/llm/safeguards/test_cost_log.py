@@ -11,7 +11,7 @@ from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
 from codeconvoy.workers.llm.safeguards.cost_log import CostLoggingProvider
 from tests.support.fakes.budget_log import Log
-from tests.support.scripted_provider import Server, request, virtually
+from tests.support.models.scripted_provider import Server, request, virtually
 
 COST = Amounts(nano_usd=500, tokens=10)
 

@@ -27,7 +27,7 @@ from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
 from codeconvoy.workers.llm.safeguards.worst_case import LEAST_OUTPUT_TOKENS, worst_of
 from codeconvoy.workers.llm.usage import Tokens
 from tests.support.fakes.budget_log import Log
-from tests.support.scripted_provider import USAGE, MemoryReplies, clock, request, virtually
+from tests.support.models.scripted_provider import USAGE, MemoryReplies, clock, request, virtually
 
 ROLE = Role("r", RoleKind.EDIT, "", "openai", model="m")
 PRICE = OwnPrice(Decimal(1), Decimal("0.1"), Decimal(10))

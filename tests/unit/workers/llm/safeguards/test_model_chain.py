@@ -36,7 +36,7 @@ from codeconvoy.workers.llm.safeguards.recorded_replies import LEASE_SECONDS, Re
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.retry import counted as counted_reasons
 from codeconvoy.workers.llm.safeguards.shared_state import FallbackCells, LocalCells
-from tests.support.scripted_provider import MemoryReplies, Server, clock, request, virtually
+from tests.support.models.scripted_provider import MemoryReplies, Server, clock, request, virtually
 
 LIMITS = BreakerLimits()
 

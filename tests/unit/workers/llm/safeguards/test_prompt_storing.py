@@ -26,9 +26,9 @@ from codeconvoy.workers.llm.safeguards.redacting import RedactingProvider
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
 from codeconvoy.workers.redact import MARK, Redactor
 from tests.support.fakes.prompts import MemoryPrompts
-from tests.support.llm_server import ModelServer
-from tests.support.llm_shapes import Said
-from tests.support.scripted_provider import MemoryReplies, Server, request, virtually
+from tests.support.models.llm_server import ModelServer
+from tests.support.models.llm_shapes import Said
+from tests.support.models.scripted_provider import MemoryReplies, Server, request, virtually
 
 KEY = "sk-" + "0123456789abcdef" * 2
 ORIGIN = Origin("w", "j", "t", 2)

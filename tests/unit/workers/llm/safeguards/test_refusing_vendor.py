@@ -13,7 +13,7 @@ from codeconvoy.workers.llm.safeguards.concurrency import ConcurrentProvider
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, Rates, take_place, told
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
-from tests.support.scripted_provider import USAGE, clock, request, virtually
+from tests.support.models.scripted_provider import USAGE, clock, request, virtually
 
 REFUSALS = {
     "529": (Failure.OVERLOADED, None),

@@ -20,11 +20,11 @@ from codeconvoy.workers.llm.safeguards.chain import Chain, Switch
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
 from codeconvoy.workers.llm.safeguards.traced import TracedProvider, WatchedProvider
-from tests.support.llm_server import ModelServer, status
-from tests.support.llm_shapes import Said
-from tests.support.provider_requests import REQUEST, SCHEMA, Make
-from tests.support.scripted_provider import MemoryReplies, Server, request, virtually
-from tests.support.spans import Spans, attributes, events, parent, text_of
+from tests.support.models.llm_server import ModelServer, status
+from tests.support.models.llm_shapes import Said
+from tests.support.models.provider_requests import REQUEST, SCHEMA, Make
+from tests.support.models.scripted_provider import MemoryReplies, Server, request, virtually
+from tests.support.worlds.spans import Spans, attributes, events, parent, text_of
 
 GIVEN = {"traceparent": b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"}
 SECRET_REPLY = "the reply, which is nobody's business"

@@ -17,7 +17,7 @@ from codeconvoy.workers.llm.providers.usage_limits import SHORTEST_WAIT, UNKNOWN
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
 from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitedProvider, UsageLimitReached, UsageLimits
-from tests.support.scripted_provider import Server, clock, request, virtually
+from tests.support.models.scripted_provider import Server, clock, request, virtually
 
 NOW = int(datetime(2026, 10, 31, 21, tzinfo=UTC).timestamp())
 ROLE = Role(name="r", description="", kind=RoleKind.EDIT, provider="anthropic", model="m")

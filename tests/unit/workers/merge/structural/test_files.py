@@ -9,7 +9,7 @@ from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import merge_files
 from codeconvoy.workers.merge.structural.files import MAX_BYTES, merge_structure
 from codeconvoy.workers.merge.structural.items import Unmergeable
-from tests.support.merge_examples import examples, versions
+from tests.support.samples.merge_examples import examples, versions
 
 SAFE = [
     ("imports", "a.py", "from m import a«¦, c¦, b¦, b, c»\n"),

@@ -42,10 +42,10 @@ from codeconvoy.workers.runtime.bus.tracing import (
     trace_of,
 )
 from codeconvoy.workers.runtime.projection import job_fields as job_states
-from tests.support.git_repos import repository
-from tests.support.job_world import JOB, JobWorld, spec
-from tests.support.memory_fleet import CODEC, MemoryFleet, approving, replacing
-from tests.support.spans import Spans, attributes, context, parent, text_of, traceparent
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.job_world import JOB, JobWorld, spec
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing
+from tests.support.worlds.spans import Spans, attributes, context, parent, text_of, traceparent
 
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 GIVEN = f"00-{TRACE}-b7ad6b7169203331-01".encode()

@@ -14,7 +14,7 @@ from codeconvoy.workers.runtime.projection.projector import (
     changed_fields,
 )
 from codeconvoy.workers.runtime.projection.workspace_fields import file_field, round_field
-from tests.support.workspaces import WORKSPACE, ProposalLog, edit, proposed, record
+from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit, proposed, record
 
 CODEC, TOPICS = Codec.create(), Topics()
 

@@ -28,11 +28,11 @@ from codeconvoy.workers.tasks.agents.contexts import ContextReader
 from codeconvoy.workers.tasks.agents.executor import AgentTasks
 from codeconvoy.workers.tasks.agents.proposals import propose
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from tests.support import contexts
+from tests.support.agents import contexts
 from tests.support.fakes.workspaces import NAME
-from tests.support.git_repos import repository
-from tests.support.memory_fleet import MemoryFleet
-from tests.support.task_world import TaskWorld, a_task
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.memory_fleet import MemoryFleet
+from tests.support.worlds.task_world import TaskWorld, a_task
 
 FILES = {"a": b"a\n", "b": b"b\n", "r": b"r\n"}
 
@@ -60,7 +60,7 @@ def append(context: Context) -> Answer:
     return Edits(tuple(FileEdit(path, (content or b"") + b"mine\n") for path, content in files), "append")
 
 
-class AgentWorld(TaskWorld):
+class WorkerWithAgent(TaskWorld):
     """With one agent."""
 
     def __init__(self, does: Callable[[Context], Answer] = append, kind: RoleKind = RoleKind.EDIT) -> None:
@@ -84,7 +84,7 @@ class AgentWorld(TaskWorld):
 
 
 def test_an_agent_is_not_asked_for_what_others_did_while_its_files_were_read() -> None:
-    world = AgentWorld()
+    world = WorkerWithAgent()
     read = world.files.snapshot
 
     async def slowly(*asked: Any) -> Snapshot:
@@ -98,7 +98,7 @@ def test_an_agent_is_not_asked_for_what_others_did_while_its_files_were_read() -
 
 
 def test_an_agent_is_shown_one_snapshot_and_what_it_read_is_named() -> None:
-    world = AgentWorld()
+    world = WorkerWithAgent()
     terms = Terms(strategies=(Strategy.REWORK,), goal="g")
     overrides = (StrategyOverride(glob="b", strategies=(Strategy.LAST_WRITER_WINS,)),)
     task = a_task(EditWork(also=("b",)), reads=("r", "gone"), terms=terms, overrides=overrides)
@@ -116,7 +116,7 @@ def test_an_agent_is_shown_one_snapshot_and_what_it_read_is_named() -> None:
 
 
 def test_a_review_is_of_the_difference_since_the_job_began() -> None:
-    world = AgentWorld(lambda _: Vote(approved=True), RoleKind.REVIEW)
+    world = WorkerWithAgent(lambda _: Vote(approved=True), RoleKind.REVIEW)
     world.propose({"a": b"1\n"}, "one")
     world.propose({"a": b"2\n"}, "two")
     made = world.do(a_task(ReviewWork(since=1), after=2))
@@ -127,7 +127,7 @@ def test_a_review_is_of_the_difference_since_the_job_began() -> None:
 
 
 def test_tests_are_written_into_their_file() -> None:
-    world = AgentWorld(lambda _: Edits((FileEdit("t/a", b"test\n"),)), RoleKind.TEST)
+    world = WorkerWithAgent(lambda _: Edits((FileEdit("t/a", b"test\n"),)), RoleKind.TEST)
     made = world.do(a_task(TestWork(since=0, test_path="t/a")))
     assert (made.result, [edit.path for edit in made.edits], made.reads) == (
         Worked(is_test=True),
@@ -137,13 +137,13 @@ def test_tests_are_written_into_their_file() -> None:
 
 
 def test_an_answer_outside_of_the_task_is_refused() -> None:
-    world = AgentWorld(lambda _: Edits((FileEdit("r", b"x"),)))
+    world = WorkerWithAgent(lambda _: Edits((FileEdit("r", b"x"),)))
     asyncio.run(world.handle(world.agent, a_task(EditWork(), reads=("r",))))
     assert "r is outside of the task" in world.answer("t").reason
 
 
 def test_an_answer_with_a_new_token_is_sent_back() -> None:
-    world = AgentWorld(lambda _: Edits((FileEdit("a", b"ghp_" + b"Zk3q9XbW7" * 4),)))
+    world = WorkerWithAgent(lambda _: Edits((FileEdit("a", b"ghp_" + b"Zk3q9XbW7" * 4),)))
     asyncio.run(world.handle(world.agent, a_task(EditWork())))
     assert "a can't be taken: it holds an access token" in world.answer("t").reason
 
@@ -152,7 +152,7 @@ def test_an_answer_with_a_new_token_is_sent_back() -> None:
 
 
 def test_work_that_did_not_land_is_done_again_on_what_others_have_made() -> None:
-    world = AgentWorld()
+    world = WorkerWithAgent()
     world.propose({"a": b"a\ntheirs\n"}, "other", summary="theirs")
     world.propose({"a": b"a\nmine\n"}, "t", snapshot=0, strategies=(Strategy.REWORK,), summary="first")
     assert world.answer("t").kind is AnswerKind.SENT_BACK
@@ -168,7 +168,7 @@ def test_work_that_did_not_land_is_done_again_on_what_others_have_made() -> None
 
 
 def test_a_rework_that_drops_the_lines_of_others_is_recorded() -> None:
-    world = AgentWorld(lambda _: Edits((FileEdit("a", b"a\nmine\n"),)))
+    world = WorkerWithAgent(lambda _: Edits((FileEdit("a", b"a\nmine\n"),)))
     world.propose({"a": b"a\ntheirs\n"}, "other", summary="theirs")
     world.propose({"a": b"a\nmine\n"}, "t", snapshot=0, strategies=(Strategy.REWORK,))
     former = EarlierProposal(proposal=len(world.log.records) - 1)
@@ -178,7 +178,7 @@ def test_a_rework_that_drops_the_lines_of_others_is_recorded() -> None:
 
 
 def test_an_edit_that_has_landed_is_not_applied_twice() -> None:
-    world = AgentWorld()
+    world = WorkerWithAgent()
     world.do(a_task(EditWork()))
     landed = EarlierProposal(proposal=len(world.log.records) - 1, has_landed=True)
     world.propose({"a": b"first\n" + world.holds()["a"]}, "other", summary="theirs")
@@ -207,7 +207,7 @@ def test_what_follows_if_a_file_changes_under_a_running_agent(
     on_move: OnMove, changed_by: str, calls: int
 ) -> None:
     async def run() -> None:
-        world = AgentWorld()
+        world = WorkerWithAgent()
         world.program.go_on.clear()
         running = asyncio.create_task(world.agent.execute(a_task(EditWork(), round=3, on_move=on_move)))
         await world.program.begun.acquire()
@@ -226,7 +226,7 @@ def test_what_follows_if_a_file_changes_under_a_running_agent(
 
 def test_an_agent_begins_again_a_few_times_only() -> None:
     async def run() -> None:
-        world = AgentWorld()
+        world = WorkerWithAgent()
         world.program.go_on.clear()
         running = asyncio.create_task(world.agent.execute(a_task(EditWork(), on_move=OnMove.RESTART)))
         for number in range(MAX_RESTARTS + 1):

@@ -11,7 +11,7 @@ from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
-from tests.support.git_repos import repository
+from tests.support.samples.git_repos import repository
 
 pytestmark = pytest.mark.sandbox
 

@@ -13,9 +13,9 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.executor import RunnerTasks
 from codeconvoy.workers.tasks.checks.sandbox_tasks import SandboxTasks
-from tests.support.git_repos import repository
-from tests.support.git_world import GitWorld
-from tests.support.task_world import a_task
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.git_world import GitWorld
+from tests.support.worlds.task_world import a_task
 
 pytestmark = pytest.mark.sandbox
 

@@ -7,8 +7,8 @@ import pytest
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
-from tests.support.git_repos import git, repository
-from tests.support.memory_fleet import MemoryFleet, replacing
+from tests.support.samples.git_repos import git, repository
+from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 TEST = b"def test_it(): assert run()\n"
 

@@ -4,8 +4,8 @@ import pytest
 
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.tasks import PublishWork
-from tests.support.git_repos import commit, git, repository, tree_of
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository, tree_of
+from tests.support.worlds.git_world import GitWorld
 
 
 @pytest.fixture

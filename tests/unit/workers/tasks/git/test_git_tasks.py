@@ -15,9 +15,9 @@ from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.git import enter_workspace, import_files, workspace_access
 from codeconvoy.workers.tasks.git.executor import GitTasks
-from tests.support.git_repos import commit, git, repository, tree_of
-from tests.support.git_world import GitWorld
-from tests.support.task_world import a_task
+from tests.support.samples.git_repos import commit, git, repository, tree_of
+from tests.support.worlds.git_world import GitWorld
+from tests.support.worlds.task_world import a_task
 
 FILES = {"a.py": b"a\n", "docs/b.py": b"b\n", "docs/deep/c.py": b"c\n"}
 TEXT = b"".join(b"line %d\n" % number for number in range(20))

@@ -4,9 +4,9 @@ import pytest
 
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import PullRequestSpec
-from tests.support.daily_jobs import daily_jobs, texts_of
-from tests.support.git_repos import commit, git, repository
-from tests.support.github_stub import github_stub
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.github_stub import github_stub
+from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 
 pytestmark = pytest.mark.node
 PR = {"pull_request": PullRequestSpec()}

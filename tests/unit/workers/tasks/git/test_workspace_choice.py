@@ -12,8 +12,8 @@ from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.lifetime import why_unfit
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
-from tests.support.daily_jobs import daily_jobs, texts_of
-from tests.support.git_repos import commit, git, repository
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 
 TEXT = "".join(f"line {number}\n" for number in range(20))
 

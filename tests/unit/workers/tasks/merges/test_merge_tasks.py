@@ -11,7 +11,7 @@ from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit
 from codeconvoy.workers.tasks.merges.sides import MAX_RENAMES
-from tests.support.task_world import Files, TaskWorld
+from tests.support.worlds.task_world import Files, TaskWorld
 
 TEXT = b"".join(b"line %d\n" % number for number in range(20))
 

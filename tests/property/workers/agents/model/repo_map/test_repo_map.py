@@ -11,7 +11,7 @@ from codeconvoy.workers.agents.model.prompts import build
 from codeconvoy.workers.agents.model.repo_map.outline import Outline, Outliner
 from codeconvoy.workers.agents.model.repo_map.repo_map import make, show
 from codeconvoy.workers.source_code import tokens
-from tests.support import contexts
+from tests.support.agents import contexts
 
 OUTLINER = Outliner()
 ROLE = Role(name="r", kind=RoleKind.EDIT, description="", provider="p")

@@ -13,7 +13,7 @@ from codeconvoy.workers.runtime.bus.kafka import bus as kafka_bus
 from codeconvoy.workers.runtime.bus.kafka import producer as kafka_producer
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
-from tests.support.ports import CLOSED
+from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
 
 NO_BROKER = {"bootstrap.servers": CLOSED, "delivery.timeout.ms": "50"}

@@ -18,9 +18,9 @@ from codeconvoy.workers.runtime.bus.kafka import consumer as kafka_consumer
 from codeconvoy.workers.runtime.bus.kafka.client import Settings, consumer_settings
 from codeconvoy.workers.runtime.bus.kafka.consumer import KafkaConsumer
 from codeconvoy.workers.runtime.bus.protocol import Committed, TopicPartition
-from tests.support.group_members import Listener
-from tests.support.ports import CLOSED
+from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.group_members import Listener
 
 API_VERSIONS, METADATA = 18, 3
 UNSUPPORTED_VERSION = 35

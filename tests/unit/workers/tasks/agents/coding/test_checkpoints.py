@@ -18,10 +18,10 @@ from codeconvoy.workers.runtime.projection.draft_parts import join_draft
 from codeconvoy.workers.runtime.projection.fields import Stored
 from codeconvoy.workers.runtime.projection.projector import ResultIndex
 from codeconvoy.workers.tasks.agents.coding.checkpoints import MAX_SKIPPED, Checkpoints
-from tests.support import contexts
-from tests.support.agent_rounds import Agent, follow, two
-from tests.support.checkout_world import as_agent
-from tests.support.workspaces import edit, proposed, record
+from tests.support.agents import contexts
+from tests.support.agents.agent_rounds import Agent, follow, two
+from tests.support.samples.workspaces import edit, proposed, record
+from tests.support.worlds.checkout_world import as_agent
 
 CODEC = Codec.create()
 

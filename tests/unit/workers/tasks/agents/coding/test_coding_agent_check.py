@@ -12,7 +12,7 @@ from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations, outcome_of_prepare
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from tests.support.checkout_world import CheckoutWorld, collect
+from tests.support.worlds.checkout_world import CheckoutWorld, collect
 
 pytestmark = pytest.mark.sandbox
 

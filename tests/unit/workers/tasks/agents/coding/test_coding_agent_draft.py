@@ -21,8 +21,8 @@ from codeconvoy.workers.runtime.projection.draft_parts import join_draft
 from codeconvoy.workers.tasks.agents.coding import drafts
 from codeconvoy.workers.tasks.agents.coding.editing import EditRound
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
-from tests.support import contexts
-from tests.support.workspaces import edit
+from tests.support.agents import contexts
+from tests.support.samples.workspaces import edit
 
 CODEC = Codec.create()
 

@@ -13,8 +13,8 @@ from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.tasks.agents.coding import editing
-from tests.support.agent_rounds import Agent, Script, follow, two
-from tests.support.checkout_world import as_agent, shell
+from tests.support.agents.agent_rounds import Agent, Script, follow, two
+from tests.support.worlds.checkout_world import as_agent, shell
 
 
 def read(root: Path) -> None:

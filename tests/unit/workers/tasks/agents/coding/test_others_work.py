@@ -17,10 +17,10 @@ from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
-from tests.support.agent_rounds import Agent, follow
-from tests.support.checkout_world import as_agent, collect, edits
+from tests.support.agents.agent_rounds import Agent, follow
 from tests.support.extended import sampled
-from tests.support.git_repos import tree_of
+from tests.support.samples.git_repos import tree_of
+from tests.support.worlds.checkout_world import as_agent, collect, edits
 
 TEXT = b"".join(b"line %d\n" % number for number in range(12))
 FILES = {

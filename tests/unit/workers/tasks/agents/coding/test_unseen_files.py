@@ -12,9 +12,9 @@ from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.isolation.checkouts.ignored_work import MAX_FOLDER_ENTRIES
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.tasks.agents.coding import unseen_files
-from tests.support.agent_rounds import Agent
-from tests.support.checkout_world import as_agent
-from tests.support.git_repos import git
+from tests.support.agents.agent_rounds import Agent
+from tests.support.samples.git_repos import git
+from tests.support.worlds.checkout_world import as_agent
 
 FILES = {
     ".gitignore": b"lib/\nbuild/\ndist/\ngen/\n.*\n!.gitignore\n*.log\n*.o\n*.dat\n_version.py\n/shop\n",

@@ -13,7 +13,7 @@ from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.junit import argument_for, parse_report
 from codeconvoy.workers.tasks.checks.commands.junit_files import MAX_FILE_BYTES, JunitFiles
-from tests.support.git_repos import repository
+from tests.support.samples.git_repos import repository
 
 REPORTS = Path(__file__).parents[5] / "data" / "junit"
 CART = "tests/test_cart.py"

@@ -6,7 +6,7 @@ import pytest
 
 from codeconvoy.workers.tasks.checks.gate.bursts import burst_wait
 from tests.support.fakes.workspaces import NAME
-from tests.support.gate_world import GateWorld
+from tests.support.worlds.gate_world import GateWorld
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,8 @@ from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule, written_lines
-from tests.support.campaign_world import census_of
-from tests.support.gate_world import GateWorld
+from tests.support.worlds.campaign_world import census_of
+from tests.support.worlds.gate_world import GateWorld
 
 
 class Campaign(GateWorld):

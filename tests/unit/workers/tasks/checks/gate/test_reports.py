@@ -18,9 +18,9 @@ from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from tests.support.git_repos import git, repository
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import git, repository
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.git_world import GitWorld
 
 pytestmark = pytest.mark.sandbox
 

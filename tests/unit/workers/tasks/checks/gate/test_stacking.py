@@ -12,8 +12,8 @@ from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.tasks import ReleaseWork
 from codeconvoy.schemas.votes import Approval, HeldProposal
 from codeconvoy.schemas.workspace.holding import keeps_approval
-from tests.support.gate_world import GateWorld
-from tests.support.task_world import a_task
+from tests.support.worlds.gate_world import GateWorld
+from tests.support.worlds.task_world import a_task
 
 APPROVAL = Approval(held=HeldProposal(proposal=0, snapshot=0))
 BASE = b"import a\n"

@@ -24,8 +24,8 @@ from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
 from codeconvoy.workers.tasks.task_handler import MAX_QUEUED
 from tests.support.extended import sampled
 from tests.support.fakes.workspaces import NAME
-from tests.support.gate_world import LIMIT_SECONDS, GateWorld, report_of, runner_with
-from tests.support.task_world import a_task
+from tests.support.worlds.gate_world import LIMIT_SECONDS, GateWorld, report_of, runner_with
+from tests.support.worlds.task_world import a_task
 
 LINES = b"".join(b"line %d\n" % number for number in range(10))
 FAILURE = CheckRun(CheckOutcome.FAILED, "by chance", cause="by chance")

@@ -1,0 +1,137 @@
+"""A scripted coding agent that does the rounds of one task, on real checkouts of a workspace in memory."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from shutil import rmtree
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.events import Consistency
+from codeconvoy.schemas.proposals import StoredResult, Terms
+from codeconvoy.schemas.tasks import EarlierProposal, EditWork
+from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.agents.coding.printed_events import Progress
+from codeconvoy.workers.agents.coding.run import AgentRun
+from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
+from codeconvoy.workers.tasks.agents.coding.editing import EditRound
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from tests.support.agents import contexts
+from tests.support.fakes.host_git import HostGit
+from tests.support.worlds.checkout_world import CheckoutWorld, collect
+
+Script = Callable[[Path], object]
+
+
+def two(first: int, last: int) -> bytes:
+    """A file with two lines that git merges."""
+    return b"first = %d\n\n\n\nlast = %d\n" % (first, last)
+
+
+class Scripted(AgentRun):
+    """Does what a test says, with its checkout."""
+
+    script: Script
+    told: str
+
+    async def _run_turn(self, description, message, news) -> Ended:
+        self.told = message
+        self.script(self.checkout.path)
+        return Ended(Progress(has_ended=True, summary="Done"))
+
+
+class Agent:
+    """Does a task in rounds, each with a program that does as a test says."""
+
+    def __init__(self, root: Path, more: Mapping[str, bytes] | None = None) -> None:
+        files = {"a.py": b"x = 1\n", "b.py": b"x = 1\n", "config.py": b"LIMIT = 10\n", "old.py": b"y = 1\n"}
+        files["two.py"] = two(1, 1)
+        self.place = CheckoutWorld(root, files | dict(more or {}))
+        self.world, self.told = self.place.world, ""
+        terms, work = Terms(consistency=Consistency.STRONG), EditWork(also=("b.py", "two.py"))
+        self.task = replace(contexts.edit().task, workspace="w", round=0, terms=terms, work=work)
+        self.former: StoredResult | None = None
+
+    def do_round(self, script: Script) -> AnswerKind:
+        """Do the next round. Gives the answer to its proposal."""
+        work = self.begin(script)
+        payload = asyncio.run(work.complete(self.former))
+        self.told = work.run.told
+        record = self.world.record(payload, self.task.task_id)
+        record = replace(record, round=self.task.round)
+        self.former = StoredResult(proposal=record, session=work.run.read_session(work.others.known))
+        self.world.log.add(record)
+        answer = self.world.log.workspace.round(self.task.task_id).answer
+        assert answer is not None
+        landed = EarlierProposal(proposal=0, has_landed=answer.kind is AnswerKind.LANDED)
+        self.task = replace(self.task, former=landed)
+        return answer.kind
+
+    def content(self, path: str) -> bytes | None:
+        """What the workspace holds."""
+        return self.world.log.content(self.world.log.held[path][-1])
+
+    def interrupt_round(self, script: Script) -> None:
+        """Begin the next round, whose worker is then stopped: it goes on as the same round."""
+
+        def stop(root: Path) -> None:
+            script(root)
+            raise AgentError("stopped")
+
+        work = self.begin(stop)
+        with pytest.raises(AgentError, match="stopped"):
+            asyncio.run(work.complete(self.former))
+        draft = asyncio.run(work._propose(asyncio.run(work.others.reconcile(collect(work.checkout)))))
+        record = replace(self.world.record(draft, self.task.task_id), round=self.task.round)
+        self.former = StoredResult(
+            proposal=record, is_draft=True, session=work.run.read_session(work.others.known)
+        )
+        self.task = replace(self.task, round=self.task.round - 1)
+        rmtree(work.checkout.path)
+
+    def begin(self, script: Script) -> EditRound:
+        """Make the checkout of the next round."""
+        self.task = replace(self.task, round=self.task.round + 1)
+        log, none = self.world.log, None  # type: Any, Any
+        newest, checkouts = log.workspace.changes, self.place.checkouts
+        directory = self.place.root / f"round-{self.task.round}"
+        directory.mkdir()
+        session = self.place.root / "home/.claude/projects/x/s.jsonl"
+        session.parent.mkdir(parents=True, exist_ok=True)
+        session.touch()
+        conflicts: Mapping[str, str] = {}
+        if self.former is None:
+            checkout = asyncio.run(checkouts.open("w", directory, newest, git=HostGit(directory)))
+        else:
+            checkout, conflicts = asyncio.run(
+                checkouts.reopen(directory, self.former, newest, git=HostGit(directory))
+            )
+        program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
+        sandbox, calls = SimpleNamespace(home=session.parents[3]), SimpleNamespace(spent=None)
+        run = Scripted(
+            program=program,
+            task=self.task,
+            sandbox=sandbox,
+            checkout=checkout,
+            calls=calls,
+            activities=none,
+            conflicts=conflicts,
+            session_id="s",
+        )
+        run.script = script
+        return EditRound(
+            SimpleNamespace(instructions="", workspaces=log, checkouts=checkouts, agent_id="a"),
+            run,
+            self.task.work,
+            AgentCheck(SnapshotCommands(none), 1),
+        )
+
+
+def follow(work):
+    return asyncio.run(work._follow_workspace(asyncio.run(work.checkout.collect())))

@@ -1,0 +1,118 @@
+"""A real Chromium for the board, with the accessibility checker axe."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from urllib.parse import urljoin
+
+from playwright.sync_api import Browser, Page, expect, sync_playwright
+
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.processes.command_line import Command
+from tests.support.processes.fleets import until
+
+WAIT_MS = 180_000
+DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
+SCREENSHOTS = Path(__file__).parents[3] / "build" / "screenshots"
+_OFFLINE = (
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+)
+
+
+@contextmanager
+def chromium() -> Iterator[Browser]:
+    """Start the system's Chromium. It can reach only loopback."""
+    program = shutil.which("chromium")
+    assert program, "Chromium is missing: run `make programs`"
+    expect.set_options(timeout=WAIT_MS)
+    with (
+        sync_playwright() as playwright,
+        playwright.chromium.launch(executable_path=program, args=_OFFLINE) as browser,
+    ):
+        yield browser
+
+
+@contextmanager
+def opened(browser: Browser, link: str, **options: object) -> Iterator[Page]:
+    """Open a board by its link. A script error or a violation of its security policy fails the block."""
+    with browser.new_context(base_url=urljoin(link, "/"), viewport=DESKTOP, **options) as context:
+        context.set_default_timeout(WAIT_MS)
+        page, errors = context.new_page(), list[str]()
+        page.on("pageerror", lambda error: errors.append(str(error)))
+        page.on("console", lambda said: "Security Policy" in said.text and errors.append(said.text))
+        page.on("dialog", lambda dialog: dialog.accept())
+        page.goto(link)
+        yield page
+        assert errors == []
+
+
+def printed_link(board: Command) -> str:
+    """Wait for the link that a command prints."""
+
+    def find() -> re.Match[str] | None:
+        assert not board.has_ended(), board.errors()
+        return re.search(r"^Board: (\S+)\n", board.output(), re.MULTILINE)
+
+    return until(find, board.errors, WAIT_MS / 1000)[1]
+
+
+@contextmanager
+def at_terminal(
+    arguments: Sequence[str], environment: Mapping[str, str]
+) -> Iterator[tuple[subprocess.Popen, str]]:
+    """Run a command on a pseudo-terminal. Yields its process, and the link that it has printed."""
+    outer, inner = os.openpty()
+    shown = bytearray()
+
+    def read() -> None:
+        with (
+            suppress(OSError),
+            open(outer, "rb", buffering=0) as terminal,
+        ):  # the end of the command is an error
+            while part := terminal.read(4096):
+                shown.extend(part)
+
+    argv = [sys.executable, "-m", "codeconvoy.orchestrator", *arguments]
+    with subprocess.Popen(argv, env=environment, stdin=inner, stdout=inner, stderr=inner) as process:
+        os.close(inner)
+        threading.Thread(target=read, daemon=True).start()
+        try:
+            found = until(
+                lambda: re.search(rb"Board: (\S+)\s", bytes(shown)), lambda: repr(shown), WAIT_MS / 1000
+            )
+            yield process, found[1].decode()
+        finally:
+            process.kill()
+
+
+def inspect(page: Page, name: str) -> None:
+    """Check a view in light and dark, and on a phone. Its screenshots are left in build/screenshots."""
+    if not page.evaluate("'axe' in window"):
+        page.evaluate((installed_agents("axe").parent / "axe-core" / "axe.min.js").read_text())
+    for look, scheme, size in (
+        ("dark", "dark", DESKTOP),
+        ("phone", "light", PHONE),
+        ("light", "light", DESKTOP),
+    ):
+        page.emulate_media(color_scheme=scheme)
+        page.set_viewport_size(size)
+        page.evaluate("scrollTo(0, 0)")  # or the sticky header covers the middle of the picture
+        page.screenshot(path=SCREENSHOTS / f"{name}-{look}.png", full_page=True, caret="initial")
+        assert page.evaluate("document.documentElement.scrollWidth") <= size["width"], f"{name} is too wide"
+        found = page.evaluate("axe.run({resultTypes: ['violations'], preload: false})")["violations"]
+        serious = [one for one in found if one["impact"] in ("serious", "critical")]
+        assert [
+            (one["id"], look, one["nodes"][0]["html"], one["nodes"][0]["failureSummary"]) for one in serious
+        ] == []

@@ -1,0 +1,69 @@
+"""Lists what a test can need besides Python and git. Each need is a marker: `@pytest.mark.node`.
+
+`python -m tests.support.runner.needs` prints the programs that `make test-all` installs.
+"""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Need:
+    """The programs that a marker puts on a test's PATH, separated by spaces."""
+
+    programs: str
+    """Installed by deploy/install-programs.sh. The test fails if one is missing."""
+    companions: str = ""
+    """Further programs that an installation of those may bring and call."""
+
+
+_C = "cc c++ gcc g++ cpp as ld ar ranlib nm objcopy objdump readelf strip pkg-config"
+_JDK = "java jar javadoc keytool"
+
+PRODUCT = {
+    "kafka": Need(""),
+    "redis": Need(""),
+    "sandbox": Need("bwrap"),
+}
+"""What the product itself needs. Java and Valkey come from its wheels. `make test` runs these tests."""
+
+OUTSIDE = {
+    "agents": Need("npm", "node npx"),
+    "browser": Need("chromium npm", "node"),
+    "cargo": Need("cargo gcc", f"rustc rustdoc rustup {_C}"),
+    "cmake": Need("cmake gcc g++", f"ctest ninja {_C}"),
+    "git_lfs": Need("git-lfs"),
+    "gitea": Need("gitea"),
+    "go": Need("go gcc", f"gofmt {_C}"),
+    "helm": Need("helm"),
+    "jdk": Need("javac", _JDK),
+    "jq": Need("jq"),
+    "kcat": Need("kcat"),
+    "kubernetes": Need("etcd helm kube-apiserver kube-controller-manager kubectl openssl"),
+    "maven": Need("mvn javac", _JDK),
+    "node": Need("npm", "node npx"),
+    "openssl": Need("openssl"),
+    "poetry": Need("poetry"),
+    "postgres": Need("initdb", "postgres pg_ctl pg_isready psql createdb"),
+    "pre_commit": Need("pre-commit"),
+    "prometheus": Need("prometheus", "promtool"),
+    "ssh": Need("ssh-keygen", "ssh"),
+    "uv": Need("uv", "uvx"),
+}
+"""Programs that the product runs without. Only `make test-all` runs these tests."""
+
+NEEDS = PRODUCT | OUTSIDE
+
+BY_FIXTURE = {"kafka": ("kafka", "sandbox"), "redis_server": ("redis",)}
+"""The needs of a test that uses a fixture, directly or through another fixture."""
+
+BY_SUITE = {
+    "agents": ("agents", *PRODUCT),
+    "e2e": (*PRODUCT,),
+    "faults": (*PRODUCT,),
+    "integration": (*PRODUCT,),
+    "sandbox": ("sandbox",),
+}
+"""The needs of every test in a folder of `tests`."""
+
+if __name__ == "__main__":
+    print(*sorted({program for need in NEEDS.values() for program in need.programs.split()}))

@@ -1,0 +1,135 @@
+"""A real Gitea on loopback, and the people who use it."""
+
+import os
+import secrets
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import httpx2
+
+from tests.support.pages import ROOT
+from tests.support.processes.fleets import until
+from tests.support.runner.ordinary_user import UID
+
+PASSWORD = "made-up-123"
+START_SECONDS = 180.0
+PAGE_SIZE = 3
+"""Small, so that each list has several pages."""
+_SETTINGS = """
+[server]
+HTTP_ADDR = 127.0.0.1
+HTTP_PORT = {port}
+ROOT_URL = http://127.0.0.1:{port}/
+DISABLE_SSH = true
+OFFLINE_MODE = true
+[database]
+DB_TYPE = sqlite3
+SQLITE_JOURNAL_MODE = WAL
+SQLITE_TIMEOUT = 60000
+[security]
+INSTALL_LOCK = true
+[api]
+MAX_RESPONSE_ITEMS = {page_size}
+[cron.update_checker]
+ENABLED = false
+[actions]
+ENABLED = false
+[log]
+LEVEL = Warn
+"""
+
+
+class Person:
+    """A user of the Gitea, with a token."""
+
+    def __init__(self, url: str, login: str) -> None:
+        self.url, self.login = url, login
+        self.token = self.new_token("all")
+
+    def new_token(self, *scopes: str) -> str:
+        data = {"name": secrets.token_hex(4), "scopes": scopes}
+        url = f"{self.url}/api/v1/users/{self.login}/tokens"
+        made = httpx2.post(url, json=data, auth=(self.login, PASSWORD), timeout=120, trust_env=False)
+        return str(made.raise_for_status().json()["sha1"])
+
+    def request(self, method: str, path: str, **data: object) -> httpx2.Response:
+        url, headers = f"{self.url}/api/v1{path}", {"authorization": f"token {self.token}"}
+        return httpx2.request(method, url, json=data or None, headers=headers, timeout=120, trust_env=False)
+
+    def __call__(self, method: str, path: str, **data: object) -> Any:
+        response = self.request(method, path, **data)
+        assert response.is_success, (method, path, response.status_code, response.text)
+        return response.json() if response.content else None
+
+    def git_url(self, repository: str) -> str:
+        """The address of a repository, with the login in it."""
+        return f"{self.url.replace('//', f'//{self.login}:{self.token}@')}/{repository}.git"
+
+    def add_user(self, login: str) -> "Person":
+        fields = {"email": f"{login}@example.invalid", "password": PASSWORD, "must_change_password": False}
+        self("POST", "/admin/users", username=login, **fields)
+        return Person(self.url, login)
+
+
+@contextmanager
+def gitea() -> Iterator[Person]:
+    """Run a Gitea, and yield its administrator."""
+    program = shutil.which("gitea") or shutil.which("gitea", path=ROOT / "build" / "tools")
+    assert program, "gitea is not installed: run `make programs`"
+    with (
+        TemporaryDirectory(prefix="convoy-gitea-", ignore_cleanup_errors=True) as name,
+        socket.socket() as held,
+    ):
+        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        held.bind(("127.0.0.1", 0))  # reserves the port, and lets Gitea listen on it
+        home, port = Path(name), held.getsockname()[1]
+        (home / "app.ini").write_text(_SETTINGS.format(port=port, page_size=PAGE_SIZE))
+        argv = [
+            "env",
+            f"HOME={home}",
+            "USER=gitea",
+            os.path.realpath(program),
+            "-w",
+            name,
+            "-c",
+            f"{home}/app.ini",
+        ]
+        if os.getuid() == 0:  # Gitea does not run as root
+            for path in (home, home / "app.ini"):
+                os.chown(path, UID, UID)
+            argv = [sys.executable, "-m", "tests.support.runner.ordinary_user", *argv]
+        environment, log = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT)}, home / "output.log"
+        account = ("--username", "root", "--password", PASSWORD, "--email", "root@example.invalid", "--admin")
+        with log.open("wb") as output:
+            options: dict[str, Any] = {"env": environment, "cwd": home, "stdout": output, "stderr": output}
+            for arguments in (
+                ("migrate",),
+                ("admin", "user", "create", *account, "--must-change-password=false"),
+            ):
+                done = subprocess.run([*argv, *arguments], timeout=START_SECONDS, check=False, **options)
+                assert done.returncode == 0, log.read_text()
+            server = subprocess.Popen([*argv, "web"], start_new_session=True, **options)
+        try:
+            url = f"http://127.0.0.1:{port}"
+            until(lambda: server.poll() is not None or _is_healthy(url), log.read_text, START_SECONDS)
+            assert server.poll() is None, log.read_text()
+            yield Person(url, "root")
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(server.pid, signal.SIGKILL)
+            server.wait()
+
+
+def _is_healthy(url: str) -> bool:
+    try:
+        return httpx2.get(f"{url}/api/healthz", trust_env=False).is_success
+    except httpx2.HTTPError:
+        return False

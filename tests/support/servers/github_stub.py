@@ -1,0 +1,187 @@
+"""Stands for a GitHub Enterprise Server on loopback: its REST API, two calls of GraphQL, and git over HTTP.
+
+Each REST request and reply is validated against GitHub's descriptions. The exceptions are the replies in
+`failures`, since the descriptions list neither rate limits nor outages.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
+
+from tests.support.samples.git_repos import git
+from tests.support.servers.forge_stub import LOGIN, TOKEN, ForgeStub, Reply, serving
+from tests.support.servers.github_description import descriptions
+
+REPO = "/repos/{owner}/{repo}"
+PULL = f"{REPO}/pulls/{{pull_number}}"
+
+
+@dataclass
+class GitHubStub(ForgeStub):
+    pulls: list[dict[str, Any]] = field(default_factory=list)
+    issues: dict[int, dict[str, Any]] = field(default_factory=dict)
+    reviews: list[dict[str, Any]] = field(default_factory=list)
+    line_comments: list[dict[str, Any]] = field(default_factory=list)
+    comments: list[dict[str, Any]] = field(default_factory=list)
+    resolved: set[int] = field(default_factory=set)
+    statuses: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
+    check_runs: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
+    annotations: list[dict[str, Any]] = field(default_factory=list)
+    log_url: str = ""
+    permissions: dict[str, str] = field(default_factory=lambda: {LOGIN: "write", "ann": "admin"})
+    has_drafts: bool = True
+    workflow_runs: list[dict[str, Any]] = field(default_factory=list)
+    jobs: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
+    """The jobs of each workflow run."""
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return {"GH_HOST": self.url, "GH_ENTERPRISE_TOKEN": TOKEN}
+
+    def post(self, login: str, body: str, **fields: Any) -> dict[str, Any]:
+        """Return a new review or comment."""
+        number = next(self._ids)
+        user = {"login": login, "type": "Bot" if login == "Copilot" else "User"}
+        return {"id": number, "node_id": f"N{number}", "user": user, "body": body, **fields}
+
+    def comment_on_line(self, login: str, body: str, path: str, line: int, **fields: Any) -> dict[str, Any]:
+        own = {"path": path, "original_line": line, "side": "RIGHT", "original_commit_id": "0" * 40}
+        self.line_comments.append(self.post(login, body, **{**own, **fields}))
+        return self.line_comments[-1]
+
+    def answer(self, method: str, target: str, body: Any) -> Reply:
+        path, query = urlsplit(target).path, dict(parse_qsl(urlsplit(target).query))
+        if path == "/api/graphql":
+            return Reply(200, {"data": self._graphql(body["query"], body["variables"])})
+        for (known, template), handle in self._routes().items():
+            found = re.fullmatch("/api/v3" + re.sub(r"\{(\w+)\}", r"(?P<\1>[^/]+)", template), path)
+            if known == method and found:
+                for description in descriptions():
+                    description.check_request(method, template, query, body)
+                reply = self._page(handle({**found.groupdict(), **query, **(body or {})}), path, query)
+                bodies = [one.reply(method, template, reply.status, reply.body) for one in descriptions()]
+                return reply._replace(body=bodies[0])
+        raise AssertionError(f"no route for {method} {target}")
+
+    def _routes(self) -> dict[tuple[str, str], Callable[[dict[str, Any]], Reply]]:
+        def listed(name: str, of: Mapping[str, list[Any]]) -> Callable[[dict[str, Any]], Reply]:
+            return lambda asked: Reply(200, {name: of.get(asked["ref"], [])})
+
+        comments = f"{REPO}/issues/{{issue_number}}/comments"
+        return {
+            ("GET", "/user"): lambda _: Reply(200, {"login": LOGIN}),
+            ("GET", REPO): lambda asked: Reply(
+                200, {"full_name": _name(asked), "fork": asked["owner"] == LOGIN}
+            ),
+            ("GET", f"{REPO}/collaborators/{{username}}/permission"): lambda asked: Reply(
+                200, {"permission": self.permissions.get(asked["username"], "read")}
+            ),
+            ("GET", f"{REPO}/issues/{{issue_number}}"): self._issue,
+            ("GET", f"{REPO}/pulls"): lambda asked: Reply(
+                200, [self._shown(one) for one in self.pulls if one["head"]["label"] == asked["head"]]
+            ),
+            ("POST", f"{REPO}/pulls"): self._create,
+            ("GET", PULL): lambda asked: Reply(200, self._shown(self.pulls[int(asked["pull_number"]) - 1])),
+            ("PATCH", PULL): self._edit,
+            ("GET", f"{PULL}/reviews"): lambda _: Reply(200, self.reviews),
+            ("GET", f"{PULL}/comments"): lambda _: Reply(200, self.line_comments),
+            ("POST", f"{PULL}/comments/{{comment_id}}/replies"): self._reply_in_thread,
+            ("GET", comments): lambda _: Reply(200, self.comments),
+            ("POST", comments): self._comment,
+            ("GET", f"{REPO}/commits/{{ref}}/status"): listed("statuses", self.statuses),
+            ("GET", f"{REPO}/commits/{{ref}}/check-runs"): listed("check_runs", self.check_runs),
+            ("GET", f"{REPO}/check-runs/{{check_run_id}}/annotations"): lambda _: Reply(
+                200, self.annotations
+            ),
+            ("GET", f"{REPO}/actions/runs"): lambda asked: Reply(
+                200,
+                {
+                    "workflow_runs": [
+                        one for one in self.workflow_runs if one["head_sha"] == asked["head_sha"]
+                    ]
+                },
+            ),
+            ("GET", f"{REPO}/actions/runs/{{run_id}}/jobs"): lambda asked: Reply(
+                200, {"jobs": self.jobs[int(asked["run_id"])]}
+            ),
+            ("GET", f"{REPO}/actions/jobs/{{job_id}}/logs"): lambda _: Reply(
+                302, None, {"Location": self.log_url}
+            ),
+        }
+
+    def _issue(self, asked: dict[str, Any]) -> Reply:
+        number = int(asked["issue_number"])
+        if number not in self.issues:
+            return Reply(404, {"message": "Not Found"})
+        return Reply(200, {"number": number, "state": "open", **self.issues[number]})
+
+    def _create(self, asked: dict[str, Any]) -> Reply:
+        owner, _, branch = asked["head"].rpartition(":")
+        owner = owner or asked["owner"]
+        label = f"{owner}:{branch}"
+        if label == f"{asked['owner']}:{asked['base']}":
+            return _invalid(f"No commits between {branch} and {branch}")
+        if any(one["head"]["label"] == label and one["state"] == "open" for one in self.pulls):
+            return _invalid(f"A pull request already exists for {label}.")
+        if asked["draft"] and not self.has_drafts:
+            return _invalid("Draft pull requests are not supported in this repository.")
+        number = len(self.pulls) + 1
+        head = {"label": label, "ref": branch, "repo": {"full_name": f"{owner}/{asked['repo']}"}}
+        own = {name: asked[name] for name in ("title", "draft")} | {"state": "open", "head": head}
+        page = f"{self.url}/{_name(asked)}/pull/{number}"
+        self.pulls.append(self.post(LOGIN, asked["body"], number=number, html_url=page, **own))
+        return Reply(201, self._shown(self.pulls[-1]))
+
+    def _edit(self, asked: dict[str, Any]) -> Reply:
+        pull = self.pulls[int(asked["pull_number"]) - 1]
+        pull["body"] = asked["body"]
+        return Reply(200, self._shown(pull))
+
+    def _shown(self, pull: dict[str, Any]) -> dict[str, Any]:
+        head = pull["head"]
+        bare = self.root / f"{head['repo']['full_name']}.git"
+        return {
+            **pull,
+            "head": {**head, "sha": git(bare, "rev-parse", head["ref"]) if bare.exists() else "1" * 40},
+        }
+
+    def _reply_in_thread(self, asked: dict[str, Any]) -> Reply:
+        [first] = [one for one in self.line_comments if one["id"] == int(asked["comment_id"])]
+        assert "in_reply_to_id" not in first, "GitHub takes no replies to replies"
+        line = first["path"], first["original_line"]
+        return Reply(201, self.comment_on_line(LOGIN, asked["body"], *line, in_reply_to_id=first["id"]))
+
+    def _comment(self, asked: dict[str, Any]) -> Reply:
+        self.comments.append(self.post(LOGIN, asked["body"]))
+        return Reply(201, self.comments[-1])
+
+    def _graphql(self, query: str, variables: dict[str, Any]) -> dict[str, Any]:
+        [pull] = [one for one in self.pulls if one["node_id"] == variables["id"]]
+        if mutation := re.search("convertPullRequestToDraft|markPullRequestReadyForReview", query):
+            pull["draft"] = mutation[0] == "convertPullRequestToDraft"
+            return {mutation[0]: {"pullRequest": {"isDraft": pull["draft"]}}}
+        firsts = [one for one in self.line_comments if "in_reply_to_id" not in one]
+        start = int(variables["after"] or 0)
+        nodes = [
+            {"isResolved": one["id"] in self.resolved, "comments": {"nodes": [{"id": one["node_id"]}]}}
+            for one in firsts[start : start + self.page_size]
+        ]
+        page = {"hasNextPage": start + self.page_size < len(firsts), "endCursor": str(start + self.page_size)}
+        return {"node": {"reviewThreads": {"nodes": nodes, "pageInfo": page}}}
+
+
+def _name(asked: Mapping[str, Any]) -> str:
+    return f"{asked['owner']}/{asked['repo']}"
+
+
+def _invalid(message: str) -> Reply:
+    return Reply(422, {"message": "Validation Failed", "errors": [{"code": "custom", "message": message}]})
+
+
+def github_stub(root: Path) -> AbstractContextManager[GitHubStub]:
+    descriptions()
+    return serving(GitHubStub(root))

@@ -1,0 +1,192 @@
+"""Stands for a self-managed GitLab on loopback: its REST API, and git over HTTP.
+
+GitLab's OpenAPI description is in none of its packages, so the tests can't validate by it. Check a new route
+against `doc/api/openapi/openapi_v3.yaml` in GitLab's source. The paths below are spelled as they are there.
+"""
+
+import base64
+import re
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+from tests.support.samples.git_repos import git
+from tests.support.servers.forge_stub import LOGIN, TOKEN, ForgeStub, Reply, serving
+
+PROJECT, FORK = "acme/web/shop", "bot/shop"
+PROJECTS = {PROJECT: 1, FORK: 2, "other/shop": 3}
+USERS = {LOGIN: 1, "ann": 2, "eve": 3, "rabbit": 4, "outsider": 5}
+_REQUEST = "/projects/{id}/merge_requests/{merge_request_iid}"
+_NOTED = "/projects/{id}/merge_requests/{noteable_id}"
+_PIPELINE = "/projects/{id}/pipelines/{pipeline_id}"
+_MISSING = Reply(404, {"message": "404 Not found"})
+
+Json = dict[str, Any]
+
+
+@dataclass
+class GitLabStub(ForgeStub):
+    scopes: list[str] = field(default_factory=lambda: ["api"])
+    levels: dict[str, int] = field(default_factory=lambda: {LOGIN: 30, "ann": 40, "eve": 20, "rabbit": 30})
+    issues: dict[int, Json] = field(default_factory=dict)
+    merge_requests: list[Json] = field(default_factory=list)
+    discussions: list[Json] = field(default_factory=list)
+    jobs: dict[int, list[Json]] = field(default_factory=dict)
+    """The jobs of each pipeline. Those with a `downstream_pipeline` are trigger jobs."""
+    external: list[Json] = field(default_factory=list)
+    logs: dict[int, Reply] = field(default_factory=dict)
+    parents: dict[str, list[str]] = field(default_factory=dict)
+    files: dict[tuple[str, str], bytes] = field(default_factory=dict)
+    """By commit and path."""
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return {"GITLAB_HOST": self.url, "GITLAB_TOKEN": TOKEN}
+
+    def add_issue(self, number: int, login: str, title: str, text: str | None, **fields: Any) -> None:
+        own = {"iid": number, "title": title, "description": text, "state": "opened", "author": _user(login)}
+        self.issues[number] = {**own, "web_url": f"{self.url}/{PROJECT}/-/issues/{number}", **fields}
+
+    def discuss(self, login: str, body: str, **position: Any) -> Json:
+        """Start a discussion, on the diff if it has a position."""
+        self.discussions.append({"id": f"{next(self._ids):040x}", "notes": []})
+        self.note(self.discussions[-1], login, body, **({"position": position} if position else {}))
+        return self.discussions[-1]
+
+    def note(self, discussion: Json, login: str, body: str, **fields: Any) -> Json:
+        note = {"id": next(self._ids), "author": _user(login), "body": body, "system": False, **fields}
+        discussion["notes"].append(note)
+        return note
+
+    def pipeline(self, sha: str, **fields: Any) -> Json:
+        self.jobs[number := next(self._ids)] = []
+        return {"id": number, "project_id": 1, "sha": sha, "ref": "convoy/x", **fields}
+
+    def job(self, pipeline: Json, name: str, log: bytes = b"", **fields: Any) -> Json:
+        job = {"id": next(self._ids), "name": name, "status": "failed", "allow_failure": False, **fields}
+        self.jobs[pipeline["id"]].append(job)
+        self.logs[job["id"]] = Reply(200, log, {"Content-Type": "text/plain"})
+        return job
+
+    def answer(self, method: str, target: str, body: Any) -> Reply:
+        path, query = urlsplit(target).path, dict(parse_qsl(urlsplit(target).query))
+        if method != "GET" and "api" not in self.scopes:
+            return Reply(
+                403, {"error": "insufficient_scope", "error_description": "It needs higher privileges"}
+            )
+        for (known, template), handle in self._routes().items():
+            found = re.fullmatch("/api/v4" + re.sub(r"\{(\w+)\}", r"(?P<\1>[^/]+)", template), path)
+            if known == method and found:
+                asked = {name: unquote(value) for name, value in found.groupdict().items()}
+                return self._page(handle({**asked, **query, **(body or {})}), path, query)
+        raise AssertionError(f"no route for {method} {target}")
+
+    def _routes(self) -> dict[tuple[str, str], Callable[[Json], Reply]]:
+        return {
+            ("GET", "/user"): lambda _: Reply(200, _user(LOGIN)),
+            ("GET", "/users"): lambda asked: Reply(
+                200, [_user(one) for one in USERS if one == asked["username"]]
+            ),
+            ("GET", "/users/{id}"): lambda asked: Reply(
+                200, {**_user(login := _login(asked["id"])), "bot": login == "rabbit"}
+            ),
+            ("GET", "/personal_access_tokens/self"): lambda _: Reply(200, {"scopes": self.scopes}),
+            ("GET", "/projects/{id}"): self._project,
+            ("GET", "/projects/{id}/members/all/{user_id}"): self._member,
+            ("GET", "/projects/{id}/issues/{issue_iid}"): lambda asked: (
+                Reply(200, issue) if (issue := self.issues.get(int(asked["issue_iid"]))) else _MISSING
+            ),
+            ("GET", "/projects/{id}/merge_requests"): self._list,
+            ("POST", "/projects/{id}/merge_requests"): self._create,
+            ("GET", _REQUEST): self._edit,
+            ("PUT", _REQUEST): self._edit,
+            ("GET", f"{_NOTED}/discussions"): lambda _: Reply(200, self.discussions),
+            ("POST", f"{_NOTED}/discussions/{{discussion_id}}/notes"): self._comment,
+            ("POST", f"{_NOTED}/notes"): self._comment,
+            ("GET", f"{_PIPELINE}/jobs"): lambda asked: self._jobs(asked, are_triggers=False),
+            ("GET", f"{_PIPELINE}/bridges"): lambda asked: self._jobs(asked, are_triggers=True),
+            ("GET", "/projects/{id}/jobs/{job_id}/trace"): lambda asked: self.logs[int(asked["job_id"])],
+            ("GET", "/projects/{id}/repository/commits/{sha}"): lambda asked: Reply(
+                200, {"parent_ids": self.parents[asked["sha"]]}
+            ),
+            ("GET", "/projects/{id}/repository/commits/{sha}/statuses"): self._statuses,
+            ("GET", "/projects/{id}/repository/files/{file_path}"): self._file,
+        }
+
+    def _project(self, asked: Json) -> Reply:
+        origin = {"forked_from_project": {"id": 1}} if asked["id"] == FORK else {}
+        own = {"id": PROJECTS[asked["id"]], "archived": False, "can_create_merge_request_in": True}
+        return Reply(200, {**own, "visibility": "public", **origin})
+
+    def _member(self, asked: Json) -> Reply:
+        level = 50 if asked["id"] == FORK else self.levels.get(_login(asked["user_id"]))
+        return Reply(200, {"access_level": level, "membership_state": "active"}) if level else _MISSING
+
+    def _list(self, asked: Json) -> Reply:
+        found = [
+            self._shown(one) for one in self.merge_requests if one["source_branch"] == asked["source_branch"]
+        ]
+        return Reply(200, [{key: one[key] for key in one if key != "head_pipeline"} for one in found])
+
+    def _create(self, asked: Json) -> Reply:
+        assert asked["target_project_id"] == PROJECTS[PROJECT]
+        source = {"source_project_id": PROJECTS[asked["id"]], "source_branch": asked["source_branch"]}
+        if any(source.items() <= one.items() and one["state"] == "opened" for one in self.merge_requests):
+            return Reply(
+                409, {"message": ["Another open merge request already exists for this source branch"]}
+            )
+        number = len(self.merge_requests) + 1
+        own = {"iid": number, "state": "opened", "author": _user(LOGIN), "head_pipeline": None, **source}
+        self.merge_requests.append({**own, "web_url": f"{self.url}/{PROJECT}/-/merge_requests/{number}"})
+        return self._edit({**asked, "merge_request_iid": number})._replace(status=201)
+
+    def _edit(self, asked: Json) -> Reply:
+        _refuse_quick_actions(asked.get("description", ""))
+        request = self.merge_requests[int(asked["merge_request_iid"]) - 1]
+        request |= {key: asked[key] for key in ("title", "description") if key in asked}
+        return Reply(200, self._shown(request))
+
+    def _shown(self, request: Json) -> Json:
+        bare = self.root / f"{PROJECT}.git"
+        sha = git(bare, "rev-parse", request["source_branch"]) if bare.exists() else "1" * 40
+        is_draft = request["title"].lower().startswith(("draft:", "[draft]", "(draft)"))
+        return {**request, "sha": sha, "draft": is_draft}
+
+    def _comment(self, asked: Json) -> Reply:
+        _refuse_quick_actions(asked["body"])
+        if "discussion_id" not in asked:
+            return Reply(201, self.discuss(LOGIN, asked["body"])["notes"][0])
+        [discussion] = [one for one in self.discussions if one["id"] == asked["discussion_id"]]
+        return Reply(201, self.note(discussion, LOGIN, asked["body"]))
+
+    def _jobs(self, asked: Json, *, are_triggers: bool) -> Reply:
+        jobs = self.jobs[int(asked["pipeline_id"])]
+        return Reply(200, [one for one in jobs if ("downstream_pipeline" in one) == are_triggers])
+
+    def _statuses(self, asked: Json) -> Reply:
+        number, keys = int(asked["pipeline_id"]), ("id", "name", "status", "allow_failure")
+        jobs = [{key: one[key] for key in keys} for one in self.jobs[number]]
+        return Reply(200, [{**one, "pipeline_id": number} for one in (*jobs, *self.external)])
+
+    def _file(self, asked: Json) -> Reply:
+        content = self.files.get((asked["ref"], asked["file_path"]))
+        return _MISSING if content is None else Reply(200, {"content": base64.b64encode(content).decode()})
+
+
+def _user(login: str) -> Json:
+    return {"id": USERS[login], "username": login}
+
+
+def _login(user_id: str) -> str:
+    return next(login for login, number in USERS.items() if number == int(user_id))
+
+
+def _refuse_quick_actions(text: str) -> None:
+    assert not re.search(r"(?m)^/\w+( |$)", text), "GitLab might run a quick action"
+
+
+def gitlab_stub(root: Path) -> AbstractContextManager[GitLabStub]:
+    return serving(GitLabStub(root))

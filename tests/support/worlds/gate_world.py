@@ -1,0 +1,124 @@
+"""A workspace in memory with a real gate, whose check is a function of the files."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import nullcontext
+from types import SimpleNamespace
+from typing import Any
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.gate_records import CheckOutcome, GateSettings, HeadChecked
+from codeconvoy.schemas.job.gate import gate_task
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork, Task
+from codeconvoy.schemas.workspace.landing import Verdict
+from codeconvoy.schemas.workspace.state import GateState
+from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest
+from codeconvoy.workers.tasks.checks.executor import RunnerTasks
+from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.gate.search import CheckRun
+from tests.support.fakes.workspaces import NAME
+from tests.support.worlds.task_world import Files, TaskWorld
+
+LIMIT_SECONDS = 1_000
+
+
+class GateWorld(TaskWorld):
+    """Each file is a test, which fails if it contains `broken`, or `needs NAME` without such a file."""
+
+    def __init__(self, files: Mapping[str, bytes], *, width: int = 1, has_report: bool = False) -> None:
+        super().__init__(files, gate=GateSettings(seconds=LIMIT_SECONDS, recheck="recheck" * has_report))
+        self.requests: list[CheckRequest] = []
+        self.interfere: Callable[[CheckRequest], Awaitable[CheckRun | None]] | None = None
+        """Called in each run. Its result, if any, replaces the check's."""
+        self._has_report = has_report
+        self.gate = Gate(self.files, self.log, RecordedChecks(self, self.writer), width)
+        self.executor = runner_with(self.gate, self.log, self.merger)
+        if not _failures(files):  # as a preflight does
+            self.log.add(self.record(HeadChecked(head=0, passed=True), ""))
+
+    @property
+    def state(self) -> GateState:
+        return self.log.workspace.gate
+
+    def queue(self, task: str, files: Files, **fields: Any) -> Verdict:
+        """Propose edits that have to pass the gate."""
+        return self.propose(files, task, is_gated=True, **fields)
+
+    def first_task(self) -> Task:
+        """Return the gate's task for the oldest queued proposal."""
+        entry = self.state.queue[0]
+        return gate_task(NAME, "j", Queued(task_id=entry.task_id, round=entry.round, proposal=entry.proposal))
+
+    def drain(self) -> None:
+        """Do the tasks of the gate and of merges until none is left."""
+        self.merge()
+        while self.state.queue:
+            assert not asyncio.run(self.handle(self.executor, self.first_task()))
+            self.merge()
+
+    def last_check(self, **work: bool) -> Checked:
+        """Run the check with which a job ends."""
+        task = replace(
+            gate_task(NAME, "j", Queued(task_id="check", round=1, proposal=0)),
+            work=CheckWork(command="check", **work),
+            after=self.log.workspace.changes,
+        )
+        return asyncio.run(self.gate.check_head(asyncio.run(self.log.view(NAME)), task, task.work))
+
+    def blamed(self) -> set[str]:
+        """Return the tasks that the gate has sent back."""
+        rounds = self.log.workspace.rounds.items()
+        return {task for task, known in rounds if known.answer and known.answer.check_output}
+
+    async def run(self, request: CheckRequest) -> CheckRun:
+        """See `Checker`."""
+        self.requests.append(request)
+        files = self.holds()
+        for path, entry in request.stack.edited(request.prefix).items():
+            files.pop(path, None)
+            if entry is not None:
+                files[path] = request.stack.blobs[entry.blob]
+        if self.interfere and (other := await self.interfere(request)):
+            return other
+        failed = _failures(files) & frozenset(request.tests or files)
+        outcome = CheckOutcome.FAILED if failed else CheckOutcome.PASSED
+        report = report_of(failed, set(files).intersection(request.tests or files) - failed)
+        return CheckRun(
+            outcome,
+            f"FAILED {sorted(failed)}",
+            report if self._has_report else None,
+            is_fresh=request.is_fresh,
+        )
+
+
+def runner_with(gate, workspaces, stub) -> RunnerTasks:
+    """Return the runner's executor with a real gate, and with a stub executor in place of the sandboxes."""
+
+    def execute(task, work):
+        return stub.execute(task)
+
+    def propose(task, snapshot, result):
+        return Proposed(snapshot=snapshot, terms=task.terms, result=result, agent_id="", role=task.role)
+
+    sandboxed = dict.fromkeys(("test", "trial", "check", "find"), execute)
+    others = {"close": stub.close, "recording": lambda task: nullcontext(), "propose": propose}
+    return RunnerTasks(gate, workspaces, SimpleNamespace(**sandboxed, **others))
+
+
+def report_of(failed: Iterable[str], passed: Iterable[str] = ()) -> JunitReport:
+    """Return a report with tests of these names."""
+    return JunitReport(*(frozenset(ReportedTest(name, name) for name in names) for names in (passed, failed)))
+
+
+def _failures(files: Mapping[str, bytes]) -> frozenset[str]:
+    return frozenset(
+        path
+        for path, text in files.items()
+        if b"broken" in text or (text.startswith(b"needs ") and text.split()[1].decode() not in files)
+    )

@@ -10,7 +10,7 @@ from urllib.parse import urljoin
 from playwright.sync_api import Page, expect
 
 from codeconvoy.orchestrator.actions.cancel import write_fact
-from codeconvoy.orchestrator.fleet.fleet import ProcessFleet as Connected
+from codeconvoy.orchestrator.fleet.fleet import Fleet as Connected
 from codeconvoy.schemas.job_facts import JobStatus, TaskDelayed
 from codeconvoy.schemas.tasks import EditWork
 from tests.bench.figures import Figure, Wrong

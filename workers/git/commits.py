@@ -64,7 +64,7 @@ class Rules:
     defuses: bool = False
     """Messages must not mention people or refer to issues, because the commits are for a pull request."""
 
-    def obstacle(self, path: str, entry: Entry) -> str:
+    def why_unwritable(self, path: str, entry: Entry) -> str:
         """Return why a file is not written; empty if it is.
 
         What people have committed has been through any filter, also if it moves.
@@ -83,7 +83,7 @@ class Rules:
         """
         left = {path: (after, change) for change in changes for path, _, after in change.files}
         for path, (entry, change) in left.items():
-            reason = "" if entry is None else self.obstacle(path, entry)
+            reason = "" if entry is None else self.why_unwritable(path, entry)
             if reason:
                 remedy = f"Undo it (convoy undo {change.job_id}), or commit the file with git"
                 raise BadInput(path, reason, remedy)
@@ -108,7 +108,9 @@ def write_commits(
     writer = _Writer(repo, workspace, parent, rules)
     aimed = {"GIT_OBJECT_DIRECTORY": str(common_directory(repo) / "objects"), **_KEEP_MEMORY}
     try:
-        stream = b"".join(part for number, one in enumerate(landed, 1) for part in writer.commit(number, one))
+        stream = b"".join(
+            part for number, change in enumerate(landed, 1) for part in writer.commit(number, change)
+        )
         stream += b"get-mark :%d\ndone\n" % len(landed)
         with scratch_repository() as scratch:
             tip = git(scratch, ["fast-import", "--quiet", "--date-format=raw"], given=stream, further=aimed)
@@ -131,7 +133,6 @@ class _Writer:
     yet."""
 
     def commit(self, number: int, landed: Landed) -> Iterator[bytes]:
-        """Yield one commit of the stream."""
         change = landed.change
         seconds = min(max(change.timestamp // 1000, 0), _MAX_SECONDS)
         name, address = trailers.COMMITTER
@@ -158,7 +159,7 @@ class _Writer:
 
     def _file(self, path: str, before: Entry | None, after: Entry, content: bytes | None) -> Iterator[bytes]:
         mode = GIT_MODES[after.mode]
-        if self.rules.obstacle(path, after):
+        if self.rules.why_unwritable(path, after):
             return
         if content is not None:
             if after.mode in (Mode.FILE, Mode.EXECUTABLE):
@@ -185,8 +186,8 @@ class _Writer:
         blob, content = self.written.get(path, ("", None))
         if content is not None:
             return content
-        found = self.repo.get(blob or self._blob(path) or "0" * 40)
-        return found.data if isinstance(found, pygit2.Blob) else b""
+        stored = self.repo.get(blob or self._blob(path) or "0" * 40)
+        return stored.data if isinstance(stored, pygit2.Blob) else b""
 
 
 def _address_of(role: str) -> str:

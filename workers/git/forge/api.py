@@ -43,7 +43,7 @@ logger = logging.getLogger(__name__)
 
 
 class ForgeRefusal(BadInput):
-    """A forge has answered with a status of 4xx that is no rate limit."""
+    """A forge has answered with a status of 4xx that is not a rate limit."""
 
     def __init__(self, status: int, reason: str, remedy: str) -> None:
         super().__init__("pull_request", reason, remedy)
@@ -89,26 +89,25 @@ class ForgeApi(GitHubAPI):
         self.host, self._client = host, client
 
     async def read(self, path: str, kind: type[T]) -> T:
-        """Get one value."""
         with self._explained(f"GET {path}"):
             return decoding.convert(await self.getitem(path, accept=_JSON), kind)
 
     async def read_pages(self, path: str, kind: type[T], key: str | None = None) -> list[T]:
         """Get a list by following the `Link` headers. `key` is the field of each page that holds it."""
-        found, length = list[T](), 0
+        values, length = list[T](), 0
         query = f"{'&' if '?' in path else '?'}per_page={PAGE_SIZE}"
         url: str | None = format_url(path + query, {}, base_url=self.base_url)
         with self._explained(f"GET {path}"):
             while url:
                 page, following, _ = await self._make_request("GET", url, {}, b"", _JSON)
                 items = decoding.convert(page, dict[str, Any])[key] if key else page
-                found += [decoding.convert(item, kind) for item in decoding.convert(items, list[Any])]
+                values += [decoding.convert(item, kind) for item in decoding.convert(items, list[Any])]
                 length += len(items) or PAGE_SIZE  # a page may be empty if its items are hidden
                 self.check_length(path, length)
                 if self._cache and not following and len(items) >= PAGE_SIZE:
                     self._cache.pop(url, None)  # its ETag would stay the same when it gets a next page
                 url = following
-        return found
+        return values
 
     async def write(self, method: str, path: str, data: Mapping[str, object], kind: type[T]) -> T:
         """Send a POST, a PUT or a PATCH. It is only repeated after a refusal, which has no effect."""
@@ -211,7 +210,7 @@ class ForgeApi(GitHubAPI):
             status = error.status_code
             reason = f"{host.url} answered {request} with HTTP {status:d}: {self._quote(error)}"
             if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-                raise Unavailable(SERVICE, reason, "Wait until it works again") from error
+                raise Unavailable(SERVICE, reason, "Try again later") from error
             remedy = _REMEDIES.get(status, "Correct the cause").format(host.token_source)
             raise ForgeRefusal(status, reason, remedy) from error
         except httpx2.HTTPError as error:
@@ -234,7 +233,7 @@ _REMEDIES: Mapping[int, str] = {
 
 
 def _missing_log(reason: str) -> str:
-    logger.warning("going on without the log of a failed check: %s", reason)
+    logger.warning("continuing without the log of a failed check: %s", reason)
     return f"The log can't be read: {reason}"
 
 

@@ -110,7 +110,6 @@ class FoldEngine(Generic[S]):
                 await asyncio.sleep(max(0.0, min(limits.rest * took, limits.beat_seconds - took)))
 
     def _poll_seconds(self, now: float) -> float:
-        """Return how long the next poll may wait for a record."""
         limits = self._limits
         is_waiting = self._stops or any(partition.due for partition in self._partitions.values())
         if is_waiting or now - self._active_at < limits.idle_seconds:
@@ -139,7 +138,6 @@ class FoldEngine(Generic[S]):
         self._metrics.rebalances.inc()
 
     async def lost(self, partitions: Sequence[TopicPartition]) -> None:
-        """Drop the partitions, as after a revocation."""
         await self.revoked(partitions)
 
     # Step 2: fold -----------------------------------------------------------------------------
@@ -157,7 +155,7 @@ class FoldEngine(Generic[S]):
                 # The broker had lost the last records, and has new ones at their offsets by now.
                 await self._states.discard(record.partition)
                 raise PartitionLost(
-                    f"{partition.at}: offset {record.offset} holds another record than before"
+                    f"{partition.at}: offset {record.offset} holds a different record than before"
                 )
         wanted: dict[int, dict[str, list[Record]]] = {number: {} for number in mine}
         for number, some in mine.items():
@@ -242,9 +240,9 @@ class FoldEngine(Generic[S]):
     async def _commit(self, consumer: Consumer) -> None:
         """Commit N. If that fails, the next one does it."""
         live = {
-            one.at: Committed(one.position)
-            for one in self._partitions.values()
-            if one.is_marked or one.position > one.live_from
+            partition.at: Committed(partition.position)
+            for partition in self._partitions.values()
+            if partition.is_marked or partition.position > partition.live_from
         }
         if live != self._committed:
             with suppress(Fenced, Unavailable):
@@ -301,7 +299,7 @@ class FoldEngine(Generic[S]):
             batch.again += partition.recent.outputs(stored, self._now())
 
     async def _try_skip(self, consumer: Consumer, batches: dict[int, Batch[S]]) -> None:
-        """Go on behind a record that an operator has skipped for all replicas, on the log."""
+        """Resume after a record that an operator has skipped for all replicas, by a mark on the log."""
         for at, offset in (await self._stops.skipped()).items():
             partition = self._partitions[at.partition]
             partition.stopped_at = None

@@ -53,12 +53,12 @@ class Starter:
             self._noting = asyncio.create_task(self._note_all())
 
     async def settle(self, seconds: float) -> None:
-        """Wait at most so long until what was chosen has begun, or its note is taken back."""
+        """Wait up to `seconds` until the chosen tasks have begun, or their starts are taken back."""
         if self._noting is not None and not self._noting.done():
             await asyncio.wait([self._noting], timeout=seconds)
 
     def check(self) -> None:
-        """Raise what ended the noting, if anything unforeseen did: nothing would begin any more."""
+        """Raise any unexpected error that ended the recording of starts, since no task could begin."""
         if self._noting is not None and self._noting.done():
             self._noting.result()
 
@@ -78,28 +78,28 @@ class Starter:
             for delivery in noted:
                 if delivery.attempt.is_suspect:
                     await self._attempts.note(delivery.at, delivery.attempt)
-            await self._attempts.strike_out(
+            await self._attempts.forget_starts(
                 [delivery.at for delivery in noted if not delivery.attempt.is_suspect]
             )
-        except Unavailable as away:
-            logger.warning("%s tasks stay noted as begun: %s", len(noted), away)
+        except Unavailable as unavailable:
+            logger.warning("failed to clear the start marks of %s tasks: %s", len(noted), unavailable)
 
     async def _note_all(self) -> None:
         while self._chosen:
             chosen, self._chosen = self._chosen, []
             deliveries = [lane.running for lane in chosen if lane.running is not None]
             try:
-                found = await self._note(deliveries)
-            except Unavailable as away:
+                attempts = await self._note(deliveries)
+            except Unavailable as unavailable:
                 for lane in chosen:
-                    self._later(lane, away)
+                    self._later(lane, unavailable)
                 continue
             for lane, delivery in zip(chosen, deliveries, strict=True):
-                self._go(lane, delivery, found.get(delivery.at))
+                self._go(lane, delivery, attempts.get(delivery.at))
             await self.take_back([delivery for delivery in deliveries if delivery.assignment.is_ending])
 
     async def _note(self, deliveries: Sequence[Delivery]) -> Mapping[At, Attempt]:
-        """Note these starts; the answer is what earlier processes left of them, and is held against them."""
+        """Record these starts. Return the attempts that earlier processes left, which count as crashes."""
         fresh = [delivery for delivery in deliveries if not delivery.is_noted]
         for delivery in fresh:
             delivery.is_noted = True
@@ -123,7 +123,9 @@ class Starter:
         elif held.deaths >= self._deaths:
             self._give_up(lane, held)
         elif held.is_suspect:
-            logger.warning("partition %s, offset %s ran when processes died: it runs alone now", *delivery.at)
+            logger.warning(
+                "running partition %s, offset %s alone: it was in flight during crashes", *delivery.at
+            )
             self._lanes.suspect(lane, held)
             self.start()
         else:

@@ -1,6 +1,6 @@
 """Lays out jobs as fields of a partition's hash in Redis.
 
-    j:JOB           what there is one of, and how many tasks and units there are
+    j:JOB           the header: the job's own fields, and the numbers of its tasks and units
     o:JOB PART      the spec, what the import, the planner and git have answered, the ledger, and a campaign
     k:JOB NUMBER    each task
     u:JOB NUMBER    each unit
@@ -41,7 +41,7 @@ _Header = msgspec.defstruct(
     "_Header",
     [
         # With defaults, since a header that an earlier version has stored lacks the newer fields.
-        *((one.name, one.type, one.default) for one in _OWN),
+        *((field.name, field.type, field.default) for field in _OWN),
         ("task_count", int),
         ("unit_count", int),
     ],
@@ -56,17 +56,14 @@ _pack = msgspec.msgpack.encode
 
 
 def job_field(job_id: str) -> str:
-    """Return the name of a job's header field."""
     return _HEADER + job_id
 
 
 def ledger_field(job_id: str) -> str:
-    """Return the name of the field that holds a job's ledger alone."""
     return _field(_PART, job_id, "ledger")
 
 
 def ledger_in(raw: bytes | None) -> Ledger:
-    """Return the ledger that the field holds."""
     return decoding.from_msgpack(raw, type=Ledger) if raw is not None else Ledger()
 
 
@@ -81,12 +78,10 @@ def imported_in(raw: bytes | None) -> Imported | None:
 
 
 def messages_field(job_id: str, task_id: str) -> str:
-    """Return the name of the field that holds the messages to a task."""
     return _field(_MESSAGES, job_id, task_id)
 
 
 def messages_in(raw: bytes | None) -> tuple[UserMessage, ...]:
-    """Return the messages that the field holds."""
     return decoding.from_msgpack(raw, type=tuple[UserMessage, ...]) if raw is not None else ()
 
 
@@ -157,7 +152,7 @@ async def load(job_id: str, read: ReadFields) -> JobState:
         raw, *values = await read(names)
         if raw is not None and _counts(raw) == (tasks, units):
             return _job(job_id, raw, values, tasks)
-        # There are more by now: what is read at once is of one moment.
+        # There are more by now. Only a single read is atomic.
     return JobState(job_id=job_id)
 
 
@@ -175,7 +170,7 @@ def _job(job_id: str, raw: bytes, values: Sequence[bytes | None], tasks: int) ->
     }
     rest = [value for value in values[len(_PARTS) :] if value is not None]
     if len(rest) < len(values) - len(_PARTS):
-        raise TornState(f"of job {job_id!r} something is missing")
+        raise TornState(f"the stored state of job {job_id!r} is incomplete")
     job = JobState(**{field.name: getattr(header, field.name) for field in _OWN}, **parts)
     return restored(job, map(_TASKS.decode, rest[:tasks]), map(_UNITS.decode, rest[tasks:]))
 

@@ -7,8 +7,8 @@
     e:WORKSPACE:JOB         how far the end of a job has come
     forgotten:WORKSPACE     a mark: all of these were erased, and the log was kept
 
-So a record costs as much as what it looks at, however large the workspace is and however long its log. What
-was looked for and is not there is remembered as a default value, which is never written.
+So the cost of a record depends on the fields that it reads, not on the size of the workspace or its log.
+A missing field is cached as a default value, which is never written.
 """
 
 from collections.abc import Mapping, Sequence
@@ -72,17 +72,14 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
 
 
 def head_field(workspace: str) -> str:
-    """Return the name of the field of a workspace's head."""
     return _HEAD + workspace
 
 
 def forgotten_field(workspace: str) -> str:
-    """Return the name of the field that marks an erased workspace."""
     return FORGOTTEN + workspace
 
 
 def file_field(workspace: str, path: str) -> str:
-    """Return the name of the field of what a path holds."""
     return f"f:{workspace}:{path}"
 
 
@@ -97,17 +94,14 @@ def job_field(workspace: str, job_id: str) -> str:
 
 
 def head_in(raw: bytes | None) -> Head:
-    """Return the head that the field holds."""
     return _HEADS.decode(raw) if raw is not None else Head()
 
 
 def file_in(raw: bytes | None) -> File:
-    """Decode the field of a path."""
     return _FILES.decode(raw) if raw is not None else NO_FILE
 
 
 def round_in(raw: bytes | None) -> Round:
-    """Return a task's latest round, by its field."""
     return _ROUNDS.decode(raw) if raw is not None else NO_ROUND
 
 
@@ -143,7 +137,8 @@ async def load_for(
 ) -> Mapping[str, Workspace]:
     """Read what workspaces of one partition lack for the records that are folded next: see `FoldConsumer`."""
     asked = {
-        name: (one.state, [*map(required_keys, proposals.peek(one.records))]) for name, one in wanted.items()
+        name: (request.state, [*map(required_keys, proposals.peek(request.records))])
+        for name, request in wanted.items()
     }
     return await load(asked, read)
 
@@ -183,10 +178,10 @@ async def load(
         )
         parts: dict[str, Any] = {}
         for part, decoder, keys in zip(_PARTS, _DECODERS, missing, strict=True):
-            found = {
+            additions = {
                 key: part.absent if (raw := next(values)) is None else decoder.decode(raw) for key in keys
             }
-            parts[part.name] = getattr(known, part.name).updated(found)
+            parts[part.name] = getattr(known, part.name).updated(additions)
         loaded[name] = msgspec.structs.replace(known, **parts)
     return loaded
 
@@ -194,7 +189,7 @@ async def load(
 def _missing(part: _Part, known: Workspace | None, needs: Sequence[RequiredKeys]) -> list[str]:
     """Return the keys of one of its maps that the workspace lacks."""
     there = getattr(known, part.name) if known is not None else {}
-    return sorted({key for one in needs for key in getattr(one, part.name) if key not in there})
+    return sorted({key for need in needs for key in getattr(need, part.name) if key not in there})
 
 
 _pack = msgspec.msgpack.encode

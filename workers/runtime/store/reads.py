@@ -1,8 +1,7 @@
 """Batches small reads of hashes in Redis.
 
-A request costs a client far more than a field does. So what is asked while one request is on its way
-goes into the next one, all of it: the fields of one hash in one HMGET, which reads them at one
-moment, and all hashes in one round trip.
+A request costs a client far more than a field does. So all reads that arrive while one request is in flight
+go into the next one: the fields of one hash in one atomic HMGET, and all hashes in one round trip.
 """
 
 import asyncio
@@ -12,7 +11,7 @@ from typing import TypeVar, cast
 
 from redis.asyncio import Redis
 
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 ReadFields = Callable[[Sequence[str]], Awaitable[Sequence[bytes | None]]]
 """Reads fields of one partition's hash."""
@@ -32,12 +31,10 @@ def field_bytes(name: str) -> bytes:
 
 
 def field_name(raw: bytes) -> str:
-    """Decode a field name that `field_bytes` has encoded."""
     return raw.decode("utf-8", "surrogateescape")
 
 
 def batches(whole: Sequence[T], size: int) -> Iterator[Sequence[T]]:
-    """Split a sequence into batches of at most `size` items, in order."""
     for start in range(0, len(whole), size):
         yield whole[start : start + size]
 
@@ -66,7 +63,6 @@ class _Answer:
         self.left = left
 
     def put(self, number: int, values: Values) -> None:
-        """Store one part of the response."""
         self.parts[number] = values
         self.left -= 1
         if not self.left and not self.future.done():
@@ -84,7 +80,7 @@ class _Asked:
 
 
 class BatchedReads:
-    """Collects what is asked at the same time, and asks for it at once."""
+    """Collects concurrent reads, and sends them as one request."""
 
     def __init__(self, redis: Redis) -> None:
         self._redis = redis
@@ -115,24 +111,28 @@ class BatchedReads:
             try:
                 values = await self._request(groups)
             except BaseException as error:
-                # Whoever waits for an answer is told why there is none.
-                for one in asked:
-                    if not one.answer.future.done():
-                        one.answer.future.set_exception(error)
+                # Every waiting caller gets the error.
+                for request in asked:
+                    if not request.answer.future.done():
+                        request.answer.future.set_exception(error)
                 if not isinstance(error, Exception):
                     raise
                 continue
-            for group, found in zip(groups, values, strict=True):
+            for group, group_values in zip(groups, values, strict=True):
                 position = 0
-                for one in group:
-                    one.answer.put(one.number, found[position : position + len(one.fields)])
-                    position += len(one.fields)
+                for request in group:
+                    request.answer.put(
+                        request.number, group_values[position : position + len(request.fields)]
+                    )
+                    position += len(request.fields)
 
     async def _request(self, groups: Sequence[Sequence[_Asked]]) -> list[list[bytes | None]]:
-        with reached():
+        with unavailable_on_error():
             async with self._redis.pipeline(transaction=False) as pipeline:
                 for group in groups:
-                    pipeline.hmget(group[0].key, [field_bytes(name) for one in group for name in one.fields])
+                    pipeline.hmget(
+                        group[0].key, [field_bytes(name) for request in group for name in request.fields]
+                    )
                 return cast("list[list[bytes | None]]", await pipeline.execute())
 
 
@@ -140,11 +140,11 @@ def _groups(asked: Sequence[_Asked]) -> list[list[_Asked]]:
     """Group the requests, one group for each HMGET."""
     groups: list[list[_Asked]] = []
     latest: dict[str, tuple[list[_Asked], int]] = {}
-    for one in asked:
-        group, size = latest.get(one.key, ([], MAX_FIELDS))
-        if size + len(one.fields) > MAX_FIELDS:
+    for request in asked:
+        group, size = latest.get(request.key, ([], MAX_FIELDS))
+        if size + len(request.fields) > MAX_FIELDS:
             group, size = [], 0
             groups.append(group)
-        group.append(one)
-        latest[one.key] = group, size + len(one.fields)
+        group.append(request)
+        latest[request.key] = group, size + len(request.fields)
     return groups

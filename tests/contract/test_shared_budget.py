@@ -26,7 +26,7 @@ from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets, 
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
-from codeconvoy.workers.llm.safeguards.shared_state import RunCells
+from codeconvoy.workers.llm.safeguards.shared_state import VolatileAtomicMap
 from codeconvoy.workers.llm.safeguards.worst_case import worst_of
 from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
@@ -88,8 +88,8 @@ class BudgetedJob:
         return RedisStore(self.redis, self.topics.prefix, JOBS)
 
     @property
-    def cells(self) -> RunCells[BudgetState]:
-        return RunCells(self.redis, f"{self.topics.prefix}:budget", BudgetState, 600)
+    def states(self) -> VolatileAtomicMap[BudgetState]:
+        return VolatileAtomicMap(self.redis, f"{self.topics.prefix}:budget", BudgetState, 600)
 
     def log(self) -> JobBudgetLog:
         jobs = StoredJobs(StoredFields(self.store), self.topics.partitions)
@@ -98,7 +98,7 @@ class BudgetedJob:
     def worker(self, metrics: ModelMetrics) -> BudgetedProvider:
         metered = MeteredProvider(self.model, ROLE, None, metrics)
         return BudgetedProvider(
-            RetryingProvider(metered), ROLE, None, Budgets(self.cells, self.log(), metrics)
+            RetryingProvider(metered), ROLE, None, Budgets(self.states, self.log(), metrics)
         )
 
     async def race(self, calls: int) -> int:
@@ -177,7 +177,7 @@ def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: BusWorld, r
             refused = await place.race(calls=12)
             assert budget.tokens - WORST < place.model.tokens <= budget.tokens
             assert refused > 0
-            state = await place.cells.look(JOB)
+            state = await place.states.look(JOB)
             assert state is not None and not state.held
             assert state.spent.tokens == place.model.tokens
             ledger = await place.ledger()
@@ -201,7 +201,7 @@ def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(
             assert place.model.tokens <= budget.tokens
             assert place.counted("rebuilt") >= 2
             assert (await place.ledger()).total.tokens == place.model.tokens
-            state = await place.cells.look(JOB)
+            state = await place.states.look(JOB)
             assert state is not None
             held = sum(hold.worst.tokens for hold in state.held.values())
             assert state.spent.tokens <= place.model.tokens <= state.spent.tokens + held
@@ -223,7 +223,7 @@ def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: BusWorld, re
             assert isinstance(old, bytes)
             await place.redis.set(key, b"0" * 40 + old[40:])
             await provider.call(replace(request(), origin=origin))
-            state = await place.cells.look(JOB)
+            state = await place.states.look(JOB)
             assert state is not None and state.spent.tokens == place.model.tokens
             assert place.model.calls == 3 and place.counted("rebuilt") == 1
 
@@ -243,6 +243,6 @@ def test_nothing_is_admitted_while_the_projection_is_away(world: BusWorld, redis
             calling.cancel()
             await asyncio.wait([calling])
             assert place.model.calls == 0
-            assert (await place.cells.look(JOB) or BudgetState()).spent == Amounts()
+            assert (await place.states.look(JOB) or BudgetState()).spent == Amounts()
 
     run(go(), WAIT_SECONDS)

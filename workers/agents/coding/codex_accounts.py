@@ -71,7 +71,9 @@ def codex_account(directory: Path, default: Account, environment: Mapping[str, s
     key = environment.get(provider.env_key, provider.experimental_bearer_token)
     if not key and provider.requires_openai_auth:
         key = _login(directory, provider.base_url, default, environment).key
-    from_variables = {name: environment.get(one, "") for name, one in provider.env_http_headers.items()}
+    from_variables = {
+        name: environment.get(variable, "") for name, variable in provider.env_http_headers.items()
+    }
     headers = {**provider.http_headers, **from_variables}
     is_azure = "azure" in f"{named} {provider.name} {provider.base_url}".lower()
     if is_azure and provider.env_key and not key:
@@ -97,7 +99,9 @@ def _read(directory: Path) -> _Settings:
             merged = _merged(_merged(merged, merged["profiles"][profile]), managed)
         return decoding.convert(merged, _Settings)
     except (LookupError, TypeError, AttributeError):
-        raise UnsupportedSetting(f"profile {merged['profile']!r}, which is no table in {_CONFIG}") from None
+        raise UnsupportedSetting(
+            f"profile {merged['profile']!r}, which is not a table in {_CONFIG}"
+        ) from None
     except msgspec.ValidationError as error:
         raise BadInput(_CONFIG, f"can't be read: {error}", "Correct the file") from error
 

@@ -27,20 +27,20 @@ _MAX_NAMED_CHARS = 1_200
 
 
 def judge_edits(
-    task: Task, work: EditWork, ended: Ended, checkout: Checkout, made: Collected
+    task: Task, work: EditWork, ended: Ended, checkout: Checkout, collected: Collected
 ) -> Objection | None:
     """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
-    if undecided := [edit.path for edit in made.edits if edit.before is None and original_of(edit.path)]:
+    if undecided := [edit.path for edit in collected.edits if edit.before is None and original_of(edit.path)]:
         return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
-    said = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
-    is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in said.splitlines())
+    agent_text = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
+    is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in agent_text.splitlines())
     marked = [
         edit.path
-        for edit in made.edits
+        for edit in collected.edits
         if edit.content is not None
         and leaves_conflict(edit.path, checkout.content_of(edit.path), edit.content, is_intended=is_intended)
     ]
-    return objection_to(task, work, ended, made, marked)
+    return objection_to(task, work, ended, collected, marked)
 
 
 def leaves_conflict(path: str, before: bytes | None, after: bytes, *, is_intended: bool) -> bool:
@@ -57,44 +57,47 @@ def leaves_conflict(path: str, before: bytes | None, after: bytes, *, is_intende
 
 
 def objection_to(
-    task: Task, work: EditWork, ended: Ended, made: Collected, marked: Sequence[str]
+    task: Task, work: EditWork, ended: Ended, collected: Collected, marked: Sequence[str]
 ) -> Objection | None:
     """Return why an agent's edits can't be proposed; None if they can. `marked` files hold conflicts."""
-    progress, paths = ended.progress, [edit.path for edit in made.edits]
+    progress, paths = ended.progress, [edit.path for edit in collected.edits]
     if progress.denied and not (paths or progress.answer):
         named = messages.listed(progress.denied)
         return Objection(f"it was not allowed to use {named}", messages.denied_message(progress.denied))
-    if protected := protected_edits(task, made):
+    if protected := protected_edits(task, collected):
         return protected
     if outside := outside_of(task, work, paths):
         return Objection(
             f"it edits {messages.listed(outside)}", messages.outside_message(outside, task, work)
         )
-    if excess := _excess(made):
+    if excess := _excess(collected):
         reason = f"its edits are too large: {excess}"
         return Objection(reason, messages.too_large_message(excess), is_final=True)
     if marked:
         named = messages.listed(marked)
         return Objection(f"it left a conflict marker in {named}", messages.markers_message(named))
     has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
-    if made.left_out:
-        named = messages.listed(messages.with_reasons(made.left_out))
-        brief = _brief(named, len(made.left_out))
-        has_secret = any(OUT_OF_GIT in why for why in made.left_out.values())
+    if collected.left_out:
+        named = messages.listed(messages.with_reasons(collected.left_out))
+        brief = _brief(named, len(collected.left_out))
+        has_secret = any(OUT_OF_GIT in why for why in collected.left_out.values())
         message = messages.secret_message(named) if has_secret else messages.left_out_message(named)
         return Objection(f"these edits can't land: {brief}", message, is_final=True)
     if not has_work:
-        said = progress.summary.strip()[:MAX_QUOTE_CHARS]
+        summary = progress.summary.strip()[:MAX_QUOTE_CHARS]
         reason = (
-            f"it changed nothing, and said: {said}" if said else "it changed nothing, and did not say why"
+            f"it changed nothing, and said: {summary}"
+            if summary
+            else "it changed nothing, and did not say why"
         )
         return Objection(reason, messages.no_change_message())
     return None
 
 
-def protected_edits(task: Task, made: Collected) -> Objection | None:
-    """Object to edits of files that the job protects."""
-    if not (paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in made.edits))):
+def protected_edits(task: Task, collected: Collected) -> Objection | None:
+    if not (
+        paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in collected.edits))
+    ):
         return None
     named = messages.listed(paths)
     reason = f"it changes protected files: {_brief(named, len(paths))}"
@@ -110,8 +113,8 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
 
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:
     """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
-    named = _brief(messages.listed([one.path for one in undoings]), len(undoings))
-    marked = {one.path: MARKED for one in undoings if one.question == MARKED}
+    named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
+    marked = {undoing.path: MARKED for undoing in undoings if undoing.question == MARKED}
     message = messages.conflict_message(marked) if marked else ""
     return Objection(f"it would undo the work of others in {named}", message)
 
@@ -120,15 +123,16 @@ def _brief(named: str, count: int) -> str:
     return shorten(named, _MAX_NAMED_CHARS, placeholder=f" … ({count} paths in all)")
 
 
-def _excess(made: Collected) -> str:
+def _excess(collected: Collected) -> str:
     """Describe how the edits are over a limit; empty if they are not."""
-    if unread := [path for path, why in made.left_out.items() if why == TOO_LARGE]:
-        return too_many_bytes({edit.path: len(edit.content) for edit in made.edits if edit.content}, unread)
-    return too_many_files([edit.path for edit in made.edits])
+    if unread := [path for path, why in collected.left_out.items() if why == TOO_LARGE]:
+        return too_many_bytes(
+            {edit.path: len(edit.content) for edit in collected.edits if edit.content}, unread
+        )
+    return too_many_files([edit.path for edit in collected.edits])
 
 
 def failed_check(command: str, output: str, cause: str) -> Objection:
-    """Object to edits that make the check fail."""
     message = messages.check_message(command, output, cause)
     return Objection(f"the check fails with its edits: {cause}", message)
 
@@ -142,4 +146,4 @@ def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:
     if not work.writes:
         return []
     allowed = compile_globs(work.writes, "writes")
-    return [path for path in paths if not any(one.match_file(path) for one in allowed)]
+    return [path for path in paths if not any(spec.match_file(path) for spec in allowed)]

@@ -45,7 +45,8 @@ def notice_message(
         return ""
     entries = list(_entries(undoings, purposes, contents))
     shown = sum(length <= MAX_NOTICE_CHARS for length in accumulate(map(len, entries)))
-    more = [f"… and {len(entries) - shown} more: see `git diff HEAD` and `git log`"] * (shown < len(entries))
+    hidden = len(entries) - shown
+    more = [f"… and {hidden} more: see `git diff HEAD` and `git log`"] if hidden else []
     return "\n\n".join((_CONFLICTING if is_conflict else _RESTORED, *entries[:shown], *more))
 
 
@@ -72,7 +73,7 @@ def _moves(before: FileVersion, after: FileVersion) -> Iterator[str]:
 
 
 def _diff(before: FileVersion, after: FileVersion, contents: Mapping[str, bytes]) -> str:
-    texts = [contents.get(one.entry.blob, b"") if one.entry else b"" for one in (before, after)]
+    texts = [contents.get(version.entry.blob, b"") if version.entry else b"" for version in (before, after)]
     if after.entry is None or any(
         b"\0" in text[:BINARY_PROBE] or len(text) > _MAX_DIFFED_BYTES for text in texts
     ):

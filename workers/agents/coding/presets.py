@@ -83,7 +83,7 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     files: Mapping[str, str] = {}
     """Contents by path, in its home."""
     session: str = ""
-    """A glob in its home: where it keeps a session."""
+    """A glob for the program's session files, relative to its home."""
     events: EventPaths | None = None
     """None: its output is text."""
     login: Login | None = None
@@ -142,10 +142,10 @@ def start_of(preset: Preset, places: PresetValues) -> Start:
         for name, value in preset.environment.items()
         if places.url or not ("{url}" in value or "{key}" in value)
     }
-    arguments = [one for argument in preset.argv for one in groups.get(argument, (argument,))]
+    arguments = [expanded for argument in preset.argv for expanded in groups.get(argument, (argument,))]
     in_argv = any("{message}" in argument for argument in preset.argv)
     return Start(
-        argv=(preset.program, *(_filled(one, values) for one in arguments)),
+        argv=(preset.program, *(_filled(argument, values) for argument in arguments)),
         environment={name: _filled(value, values) for name, value in environment.items()},
         files={path: _filled(content, values) for path, content in preset.files.items()},
         stdin=b"" if in_argv else encode_message(preset, places.message),
@@ -167,7 +167,6 @@ def _filled(text: str, values: Mapping[str, str]) -> str:
 
 @cache
 def presets() -> Mapping[str, Preset]:
-    """Return the presets that ship, by name."""
     text = files(__package__).joinpath("presets.toml").read_text()
     return decoding.convert(tomllib.loads(text), dict[str, Preset])
 
@@ -178,7 +177,7 @@ def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
     If both are given, `argv` replaces the preset's command. Errors name the options `field`.
 
     Raises:
-        BadInput: there is no such preset, or neither of both.
+        BadInput: the preset is unknown, or neither `name` nor `argv` is set.
     """
     known = presets()
     if name and name not in known:

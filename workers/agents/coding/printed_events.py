@@ -20,7 +20,7 @@ MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
 PREAMBLE_LINES = 5
 MAX_DOLLARS, MAX_TOKENS = 1e6, 2**40
-"""No session costs so much: then it is no cost."""
+"""A reported cost above this is implausible, and is ignored."""
 ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
 """Models like to write it in bold, or as a heading."""
 _QUESTION_MARK = re.compile(rf"^[ #*_`]*{QUESTION}[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
@@ -30,8 +30,7 @@ _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
 
 
 class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Where an event holds what is of interest: expressions in JMESPath. What is null, false or empty is not
-    there."""
+    """JMESPath expressions that extract values from an event. Null, false and empty count as absent."""
 
     session: str = ""
     """The id of its session."""
@@ -50,7 +49,7 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     cost: str = ""
     """The cost of the session so far, in dollars. It also applies to the lines of a stored session."""
     tokens: str = ""
-    """Likewise its input tokens, the cached ones among them, and its output tokens, as a list."""
+    """The session's tokens so far, as a list: input, the cached part of the input, and output."""
     text: str = ""
     """A message of the agent, for the transcript. Default: `summary`."""
     output: str = ""
@@ -96,7 +95,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
-    """Return the progress after one more line of output. A line that is no event counts as text."""
+    """Return the progress after one more line of output. A line that is not an event counts as text."""
     text = line.decode("utf-8", "replace").strip()
     event = _event(text) if paths is not None else None
     if event is None or paths is None:
@@ -135,39 +134,39 @@ def stored_cost(session: bytes, paths: EventPaths | None) -> Progress:
     if paths is not None and paths.tokens:
         counting = EventPaths(cost=paths.cost, tokens=paths.tokens)
         for line in reversed(session.splitlines()):
-            if any((found := progress_after(Progress(), line, counting)).tokens):
-                return found
+            if any((line_progress := progress_after(Progress(), line, counting)).tokens):
+                return line_progress
     return Progress()
 
 
 def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> Progress:
-    found = {name: _search(path, event) for name, path in msgspec.structs.asdict(paths).items() if path}
-    piece = _encodable(str(found.get("piece") or ""))
-    whole = (before.summary if before.is_piece else "") + piece if piece else _text(found.get("summary"))
-    session = _text(found.get("session"))
+    fields = {name: _search(path, event) for name, path in msgspec.structs.asdict(paths).items() if path}
+    piece = _encodable(str(fields.get("piece") or ""))
+    whole = (before.summary if before.is_piece else "") + piece if piece else _text(fields.get("summary"))
+    session = _text(fields.get("session"))
     return Progress(
         session=session if _SESSION_ID.fullmatch(session) else before.session,
-        step=_text(found.get("step"))[:MAX_STEP_CHARS] or before.step,
+        step=_text(fields.get("step"))[:MAX_STEP_CHARS] or before.step,
         summary=_limited(whole) or before.summary,
         answer=_limited(whole) if ANSWER_MARK.search(whole) else before.answer,
-        has_ended=before.has_ended or bool(found.get("ended")),
-        failure=_text(found.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
-        denied=before.denied + tuple(map(_text, found.get("denied") or ())),
-        cost_usd=_dollars(found.get("cost")) or before.cost_usd,
-        tokens=_tokens(found.get("tokens")) or before.tokens,
-        limit_ends=ends if isinstance(ends := found.get("limit_ends"), int) and ends else before.limit_ends,
+        has_ended=before.has_ended or bool(fields.get("ended")),
+        failure=_text(fields.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
+        denied=before.denied + tuple(map(_text, fields.get("denied") or ())),
+        cost_usd=_dollars(fields.get("cost")) or before.cost_usd,
+        tokens=_tokens(fields.get("tokens")) or before.tokens,
+        limit_ends=ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends,
         events=before.events + 1,
         is_piece=bool(piece),
-        printed=() if piece else tuple(one for one in _printed(before, found) if one[1]),
+        printed=() if piece else tuple(entry for entry in _printed(before, fields) if entry[1]),
     )
 
 
-def _printed(before: Progress, found: dict[str, Any]) -> Iterator[tuple[EntryKind, str]]:
+def _printed(before: Progress, fields: dict[str, Any]) -> Iterator[tuple[EntryKind, str]]:
     if before.is_piece:
         yield EntryKind.AGENT, before.summary
-    yield EntryKind.AGENT, _text(found.get("text", found.get("summary")))
-    yield EntryKind.TOOL, _text(found.get("step"))
-    yield EntryKind.OUTPUT, _text(found.get("output")) or _text(found.get("failure"))
+    yield EntryKind.AGENT, _text(fields.get("text", fields.get("summary")))
+    yield EntryKind.TOOL, _text(fields.get("step"))
+    yield EntryKind.OUTPUT, _text(fields.get("output")) or _text(fields.get("failure"))
 
 
 def _limited(message: str) -> str:
@@ -209,7 +208,9 @@ def _encodable(text: str) -> str:
 
 def _tokens(value: object) -> tuple[int, int, int] | None:
     match value:
-        case [int(into), int(cached), int(out)] if all(0 <= one < MAX_TOKENS for one in (into, cached, out)):
+        case [int(into), int(cached), int(out)] if all(
+            0 <= count < MAX_TOKENS for count in (into, cached, out)
+        ):
             return (into, cached, out) if into else None
     return None
 

@@ -1,8 +1,8 @@
 """An agent that asks a model, and asks again if the answer can't be used.
 
-Ask; where the answer has flaws, ask once more with the reasons and the nearest lines; then, for
-edits, ask for whole files; then give up. A refusal is not argued with, and the same wrong answer twice
-is not asked for a third time. One deadline, the task's own, is over all of it.
+If an answer has flaws, the model is asked once more, with the reasons and the nearest lines. For edits, a
+last try asks for whole files. A refusal, or the same wrong answer twice, ends the task at once. The task's
+deadline covers all tries.
 """
 
 import asyncio
@@ -103,7 +103,7 @@ class _VoteReply(msgspec.Struct):
 
     @property
     def vote(self) -> Vote:
-        """With a list of comments."""
+        """The vote. A single comment becomes a list of one."""
         comments = (self.comments,) if isinstance(self.comments, str) else self.comments
         return Vote(self.approved, comments or ())
 
@@ -209,7 +209,7 @@ class ModelAgent(Agent):
                 reason = f"the answer was cut off at the limit of {limit} tokens, in {tries} tries"
                 return Unusable(Unusability.TRUNCATED, f"{reason} (the role's option max_output_tokens)")
             case EditFlaw.EMPTY:
-                return Unusable(Unusability.EMPTY, f"the model said nothing, in {tries} tries")
+                return Unusable(Unusability.EMPTY, f"the model's reply was empty, in {tries} tries")
         if repeated:
             return Unusable(Unusability.REPEATED, f"the model gave the same wrong answer twice: {reasons}")
         return Unusable(Unusability.FLAWED, f"no usable answer in {tries} tries: {reasons}")
@@ -251,12 +251,12 @@ class ModelAgent(Agent):
         answer, flaws = read_answer(context, reply.text)
         if answer is None:
             return None, flaws
-        found = tuple(
+        messages = tuple(
             Mismatch(_PROBLEMS.get(validator, EditFlaw.INVALID), "", text)
             for validator in self._validators
             for text in validator(context, answer)
         )
-        return (None if found else answer), found
+        return (None if messages else answer), messages
 
     @override
     async def close(self) -> None:
@@ -273,7 +273,7 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
     """Return the answer that a text holds, by the kind of the task's work; or the flaws of the text.
 
     Raises:
-        AgentError: it says that the sides of a conflict can't be reconciled.
+        AgentError: the model reports that the sides of a conflict can't be reconciled.
     """
     if context.merge is not None:
         return read_regions(context.task.path, context.merge.partial, text)
@@ -331,18 +331,18 @@ def _json(text: str, shape: type[T]) -> tuple[T | None, tuple[Mismatch, ...]]:
     except msgspec.MsgspecError as error:
         reason = str(error)
     answer = answer_of(text, json_object)
-    found: list[T] = []
+    candidates: list[T] = []
     for item in answer.items:
         try:
-            found.append(decoding.from_json(item, type=shape))
+            candidates.append(decoding.from_json(item, type=shape))
         except msgspec.MsgspecError as error:
             reason = str(error)
     if answer.flaw:
         return None, (Mismatch(EditFlaw.MALFORMED, "", answer.flaw),)
-    if found and all(each == found[0] for each in found):
-        return found[0], ()
-    if found:
-        reason = f"it holds {len(found)} different ones"
+    if candidates and all(candidate == candidates[0] for candidate in candidates):
+        return candidates[0], ()
+    if candidates:
+        reason = f"it holds {len(candidates)} different ones"
     return None, (
         Mismatch(EditFlaw.MALFORMED, "", f"The reply is not the JSON that was asked for: {reason}."),
     )

@@ -9,10 +9,10 @@ runs). The line before a block is the file's path; a block is one of
     their replacement
     >>>>>>> REPLACE
 
-or the whole reply is the line `NO CHANGES`. `delimiters` says how a block holds such lines itself,
-`reply_text` what of a reply counts. All blocks are against the stated base, whole lines of which
-each search must match exactly once: nothing is guessed, since fuzzy matching hardly ever fired in
-those runs. A reply counts as a whole: one flaw, and none of its blocks is applied.
+or the whole reply is the line `NO CHANGES`. See `delimiters` for blocks that contain such lines, and
+`reply_text` for the parts of a reply that count. Each search must match whole lines of the base exactly once:
+fuzzy matching hardly ever helped in those runs. A reply is atomic: if it has a flaw, none of its blocks is
+applied.
 """
 
 import re
@@ -113,7 +113,7 @@ class EditBlock:
 
     @property
     def name(self) -> str:
-        """How a re-ask names it."""
+        """The block's name in messages to the model."""
         return f"Block {self.number} ({self.path[:200]!r})"
 
 
@@ -185,7 +185,7 @@ def _read(reply: str) -> ReplyAnswer[_Item]:
 
 
 def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> FoundItem[_Item] | None:
-    """Return the block, or other thing that counts, which begins on a line."""
+    """Return the block or other item that begins on a line."""
     line = lines[i]
     if (block := blocks.read(lines, i)) and not block.kind.startswith("REGION"):
         return FoundItem(block, 1 if block.closer else len(block.body) + 2)
@@ -227,7 +227,7 @@ def _edit_blocks(answer: ReplyAnswer[_Item], base: Mapping[str, bytes | None]) -
     unchanged = [part for part in answer.parts if part.item == _NoChanges()]
     if not blocks and not unchanged:
         raise _Flawed(EditFlaw.MALFORMED, "", "The reply has neither a block nor the line NO CHANGES.")
-    # Of another file it may say so.
+    # NO CHANGES is allowed for a file that has no block.
     if blocks and any(_path(part.line, base) not in base.keys() - paths for part in unchanged):
         raise _Flawed(EditFlaw.MALFORMED, "", "The reply says NO CHANGES, and has blocks: give one of them.")
     return blocks
@@ -260,9 +260,9 @@ def _check(block: EditBlock, base: Mapping[str, bytes | None]) -> None:
         raise _Flawed(EditFlaw.MALFORMED, block.name, reason)
 
 
-def _delimiter_advice(said: object) -> str:
+def _delimiter_advice(content: object) -> str:
     """Explain how to write a block whose content contains delimiters."""
-    mark = new_id(repr(said))
+    mark = new_id(repr(content))
     return (
         f" Where the content itself holds such lines, put the id {mark} behind each of the block's own: "
         f"<<<<<<< SEARCH {mark}, ======= {mark}, >>>>>>> REPLACE {mark} (WHOLE likewise)."
@@ -320,11 +320,11 @@ def _bare(block: EditBlock, lines: Sequence[str], text: Text) -> tuple[str, ...]
 def _regions(text: Text, blocks: Sequence[EditBlock]) -> tuple[list[Replacement], bool | None]:
     """Return the disjoint regions that the blocks replace, and whether the last line gets a newline."""
     read = [(*_region(text, block), block) for block in blocks]
-    found = sorted(read, key=lambda each: (each[0].start, each[0].stop))
-    for (one, *_), (other, _, block) in pairwise(found):
-        if other.start < one.stop:
+    ordered = sorted(read, key=lambda replacement: (replacement[0].start, replacement[0].stop))
+    for (previous, *_), (other, _, block) in pairwise(ordered):
+        if other.start < previous.stop:
             raise _Flawed(EditFlaw.OVERLAP, block.name, "it changes lines that another block changes too.")
-    return [region for region, *_ in found], next((end for _, end, _ in found if end is not None), None)
+    return [region for region, *_ in ordered], next((end for _, end, _ in ordered if end is not None), None)
 
 
 def _region(text: Text, block: EditBlock) -> tuple[Replacement, bool | None]:
@@ -334,16 +334,24 @@ def _region(text: Text, block: EditBlock) -> tuple[Replacement, bool | None]:
         for search, replacement in block.content.divisions()
     ]
     # A conflict in the content is not torn apart where it can be read as a whole.
-    whole = [each for each in readings if keeps_conflicts_whole(each[0]) and keeps_conflicts_whole(each[1])]
+    whole = [
+        reading
+        for reading in readings
+        if keeps_conflicts_whole(reading[0]) and keeps_conflicts_whole(reading[1])
+    ]
     readings = whole or readings
-    found = [(place, *each) for each in readings if (place := _only_place(block, text, each[0])) is not None]
-    if len(found) == 1 and not _is_cut_short(text, *found[0][:2], [search for search, _ in readings]):
-        start, search, replacement = found[0]
+    placed = [
+        (place, *reading)
+        for reading in readings
+        if (place := _only_place(block, text, reading[0])) is not None
+    ]
+    if len(placed) == 1 and not _is_cut_short(text, *placed[0][:2], [search for search, _ in readings]):
+        start, search, replacement = placed[0]
         had, has = (_is_unended(block, lines, text) for lines in (search, replacement))
         search, replacement = search[: len(search) - had], replacement[: len(replacement) - has]
         region = trimmed(text, Replacement(start, start + len(search), replacement))
         return region, (not has if had or has else None)
-    raise _unreadable(text, block, readings[0][0], is_found=bool(found))
+    raise _unreadable(text, block, readings[0][0], is_found=bool(placed))
 
 
 def _is_cut_short(text: Text, start: int, search: Sequence[str], searches: Sequence[Sequence[str]]) -> bool:

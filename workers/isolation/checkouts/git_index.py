@@ -36,7 +36,7 @@ class GitIndex:
         self._files, self._paths = files, [path for _, path, _ in entries]
         self._offsets = array("Q", accumulate(map(len, rows), initial=_HEADER.size))
         self.content = _index_file(len(rows), rows)
-        self.modified_ns = next((about.st_mtime_ns for about in known.values()), 0)
+        self.modified_ns = next((status.st_mtime_ns for status in known.values()), 0)
         """The modification time of most known files, which are written together."""
 
     def patched(self, files: FileTable, written: Mapping[str, os.stat_result | None]) -> bytes:
@@ -49,7 +49,9 @@ class GitIndex:
         paths, offsets, old = self._paths, self._offsets, memoryview(self.content)
         parts: list[bytes | memoryview] = []
         count, done = len(paths), 0
-        for name, path in sorted((os.fsencode(one), one) for one in {*files.since(self._files), *written}):
+        for name, path in sorted(
+            (os.fsencode(changed), changed) for changed in {*files.since(self._files), *written}
+        ):
             at = bisect_left(paths, name, done, key=os.fsencode)
             parts.append(old[offsets[done] : offsets[at]])
             was_there = paths[at : at + 1] == [path]
@@ -60,8 +62,8 @@ class GitIndex:
         return _index_file(count, [*parts, old[offsets[done] : offsets[-1]]]) if parts else self.content
 
 
-def _encode(name: bytes, entry: Entry, about: os.stat_result | None) -> bytes:
-    seconds, size = (about.st_mtime_ns // 10**9, about.st_size) if about is not None else (0, 0)
+def _encode(name: bytes, entry: Entry, status: os.stat_result | None) -> bytes:
+    seconds, size = (status.st_mtime_ns // 10**9, status.st_size) if status is not None else (0, 0)
     numbers = seconds & 0xFFFFFFFF, GIT_MODES[entry.mode], size & 0xFFFFFFFF
     row = _ENTRY.pack(*numbers, bytes.fromhex(entry.blob), min(len(name), 0xFFF)) + name
     return row + bytes(8 - len(row) % 8)

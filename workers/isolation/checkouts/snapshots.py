@@ -133,7 +133,7 @@ class SnapshotTree:
         store, heads = self.history.store, self.history.heads
         return store.commit(self.committed, self.contents, parents or heads, f"{subject} {self.number}")
 
-    def obstacle(self, path: str) -> str:
+    def why_refused(self, path: str) -> str:
         """Return why no proposal can name this path; empty if one can."""
         for other, entry in self.left_out.items():
             if path == other or collide(path, other):
@@ -261,13 +261,13 @@ class Snapshots:
             base, cache = view.base, self._files.cache
 
             def begin() -> _Known:
-                found = self._in_use.get((workspace, base.commit))
-                if found is None:
+                repository = self._in_use.get((workspace, base.commit))
+                if repository is None:
                     source = open_base(base, cache)
-                    found = WorkspaceRepositories(
+                    repository = WorkspaceRepositories(
                         source, base.ref, cache, self._files.submodule_hosts, workspace
                     )
-                return _Known(base.commit, found, found.new_contents())
+                return _Known(base.commit, repository, repository.new_contents())
 
             known = await asyncio.to_thread(begin)
             self._in_use[workspace, base.commit] = known.repositories

@@ -73,7 +73,7 @@ def _make_sockets() -> list[int]:
 
 
 def main(argv: list[str]) -> None:
-    """Make everything, and send it with a `!`. Before that a `?` asks the worker to map the ids."""
+    """Create the namespaces, and send them with a `!`. First a `?` asks the worker to map the ids."""
     number, size, files = argv[1:]
     os.umask(0o022)
     worker = int(number)
@@ -83,8 +83,8 @@ def main(argv: list[str]) -> None:
         if not os.read(worker, 1):
             return
         _limit_namespaces()
-        made = [_make_files(size, files), *_make_sockets()]
+        descriptors = [_make_files(size, files), *_make_sockets()]
         spaces = [os.open(f"/proc/self/ns/{kind}", os.O_RDONLY) for kind in ("user", "mnt", "net")]
-        send_descriptors(worker, [*spaces, *made])
+        send_descriptors(worker, [*spaces, *descriptors])
     except (OSError, SetUpError) as error:
         sys.exit(f"the sandbox can't be made here: {error}")

@@ -41,9 +41,9 @@ Edits = Mapping[str, FileChange]
 class Reconciled:
     """An agent's edits, with the work of others that they lacked."""
 
-    made: Collected
+    collected: Collected
     writes: Sequence[FileChange]
-    """The files in which `made` differs from the checkout."""
+    """The files in which `collected` differs from the checkout."""
     restored: Sequence[Undoing]
     overlaps: Sequence[Overlap]
     notice: str
@@ -52,7 +52,7 @@ class Reconciled:
     @property
     def questions(self) -> list[Undoing]:
         """The files about which the agent has to decide."""
-        return [one for one in self.restored if one.question]
+        return [undoing for undoing in self.restored if undoing.question]
 
 
 class OthersWork:
@@ -81,7 +81,7 @@ class OthersWork:
         if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
             self.known = {file.path: file.content for file in stored.session.known}
         if isinstance(draft.result, Worked) and not has_landed:
-            self._restored = [one for one in draft.result.overlaps if not one.is_undone]
+            self._restored = [overlap for overlap in draft.result.overlaps if not overlap.is_undone]
 
     async def explain_conflicts(self, paths: Collection[str]) -> str:
         """Return the notice of the changes that conflict with a draft. From now on they may be undone."""
@@ -89,55 +89,65 @@ class OthersWork:
             return ""
         edits = self._own_side({edit.path: edit for edit in (await self._checkout.collect()).edits}, paths)
         changes, work = await self._read(edits)
-        found = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=None))
-        undoings = [one._replace(question="") for one in found.undoings]
+        restoration = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_notified=None)
+        )
+        undoings = [undoing._replace(question="") for undoing in restoration.undoings]
         self._notices |= notices_of(undoings)
         return notice_message(undoings, _purposes(changes), work.contents, is_conflict=True)
 
-    async def reconcile(self, made: Collected) -> Reconciled:
+    async def reconcile(self, collected: Collected) -> Reconciled:
         """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""
-        collected = {edit.path: edit for edit in made.edits}
-        edits = self._without_settled(collected)
+        by_path = {edit.path: edit for edit in collected.edits}
+        edits = self._without_settled(by_path)
         changes, work = await self._read(edits)
-        found = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=False))
-        contents = {**work.contents, **found.contents}
+        restoration = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_notified=False)
+        )
+        contents = {**work.contents, **restoration.contents}
         edits = self._with_files(
-            edits, {path: (one, contents[one.blob] if one else None) for path, one in found.files.items()}
+            edits,
+            {
+                path: (entry, contents[entry.blob] if entry else None)
+                for path, entry in restoration.files.items()
+            },
         )
         work = replace(work, contents=contents)
-        undone = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=True))
+        undone = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_notified=True)
+        )
         self._notices |= notices_of(undone.undoings)  # those that were only listed
-        merged = [one for one in found.undoings if not one.question]
+        merged = [undoing for undoing in restoration.undoings if not undoing.question]
         return Reconciled(
-            made=replace(
-                made,
+            collected=replace(
+                collected,
                 edits=tuple(edits.values()),
-                reads={path: number for path, number in made.reads.items() if path not in edits},
+                reads={path: number for path, number in collected.reads.items() if path not in edits},
             ),
             writes=[
                 edits.get(path) or self._unedited(path)
-                for path in collected.keys() | edits.keys()
-                if collected.get(path) != edits.get(path)
+                for path in by_path.keys() | edits.keys()
+                if by_path.get(path) != edits.get(path)
             ],
-            restored=found.undoings,
+            restored=restoration.undoings,
             overlaps=[
                 *overlaps_of(undone.undoings, changes, is_undone=True),
                 *overlaps_of(merged, changes, is_undone=False),
             ],
-            notice=notice_message(found.undoings, _purposes(changes), contents),
+            notice=notice_message(restoration.undoings, _purposes(changes), contents),
         )
 
     async def reconcile_again(
-        self, earlier: Reconciled, made: Collected, changed: Sequence[FileChange]
+        self, earlier: Reconciled, collected: Collected, changed: Sequence[FileChange]
     ) -> Reconciled:
         """Reconcile edits once more, after a hook has `changed` some files: it may undo work as well."""
-        later = await self.reconcile(made)
-        writes = {one.path: one for one in (*earlier.writes, *changed, *later.writes)}
+        later = await self.reconcile(collected)
+        writes = {write.path: write for write in (*earlier.writes, *changed, *later.writes)}
         return Reconciled(
-            made=later.made,
+            collected=later.collected,
             writes=[*writes.values()],
             restored=[*earlier.restored, *later.restored],
-            overlaps=[*later.overlaps, *(one for one in earlier.overlaps if not one.is_undone)],
+            overlaps=[*later.overlaps, *(overlap for overlap in earlier.overlaps if not overlap.is_undone)],
             notice="\n\n".join(filter(None, (earlier.notice, later.notice and BY_HOOK, later.notice))),
         )
 
@@ -155,14 +165,14 @@ class OthersWork:
         overlaps = (*reconciled.overlaps, *self._restored)
         return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
 
-    def _guard(self, changes: Sequence[Change], *, is_told: bool | None) -> Callable[[FileVersion], bool]:
+    def _guard(self, changes: Sequence[Change], *, is_notified: bool | None) -> Callable[[FileVersion], bool]:
         """Select the changes of others of which the agent has, or has not, had a notice. None: both."""
         own = {change.number for change in changes if change.task_id in task_ids(self._task)}
 
         def selects(version: FileVersion) -> bool:
             notice = Notice(path=version.path, change=version.change)
             has_notice = version.change <= self._listed or notice in self._notices
-            return version.change not in own and is_told in (None, has_notice)
+            return version.change not in own and is_notified in (None, has_notice)
 
         return selects
 
@@ -170,7 +180,7 @@ class OthersWork:
         files, workspace = self._checkouts.files, self._task.workspace
         changes = await files.workspaces.changes(workspace, self.began, self._checkout.snapshot)
         contents = {blob_id(content): content for content in self.known.values()}
-        contents |= {one.after.blob: one.content or b"" for one in edits.values() if one.after}
+        contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
         steps = [*await self._branch_steps(), *steps_of(changes)]
         return changes, await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
 

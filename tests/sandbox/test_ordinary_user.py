@@ -10,13 +10,14 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from codeconvoy.workers.isolation.sandbox.limits import Limits
-from tests.support.git_repos import repository
-from tests.support.ordinary_user import UID
-from tests.support.sandboxed import run_sandboxed
+from tests.support.runner.ordinary_user import UID
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.sandboxed import run_sandboxed
 
-ORDINARY = (sys.executable, "-m", "tests.support.ordinary_user")
+ORDINARY = (sys.executable, "-m", "tests.support.runner.ordinary_user")
 
 
+@pytest.mark.extended
 def test_the_sandbox_holds_for_an_ordinary_user_too(tmp_path: Path) -> None:
     if os.geteuid() != 0:
         return  # every other test of the suite shows it
@@ -69,6 +70,7 @@ def test_the_git_configuration_may_be_unreadable() -> None:
     assert "a.py" in done.stdout
 
 
+@pytest.mark.extended
 def test_a_root_worker_needs_no_capabilities() -> None:
     without = ["setpriv", "--bounding-set=-all,+setfcap"] if os.geteuid() == 0 else []
     suites = [str(Path(__file__).with_name(name)) for name in ("test_preparation.py", "test_toolchains.py")]
@@ -84,7 +86,7 @@ import asyncio
 import sys
 sys.path.append(sys.argv[1])
 from codeconvoy.workers.isolation.sandbox import limits, policy
-from tests.support.sandboxed import run_sandboxed
+from tests.support.worlds.sandboxed import run_sandboxed
 lenient = policy.SandboxPolicy(unsandboxed=True)
 outcome = asyncio.run(run_sandboxed("echo ran", str, limits.Limits(), policy=lenient))
 print(outcome.is_sandboxed, outcome.output)

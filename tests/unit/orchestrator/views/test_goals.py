@@ -11,7 +11,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
 from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
-from tests.support.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
 
 TAX_FAILS = {
     "check_cause": "tests/t.py::test_tax failed",

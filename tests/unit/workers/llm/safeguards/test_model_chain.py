@@ -35,7 +35,7 @@ from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineSt
 from codeconvoy.workers.llm.safeguards.recorded_replies import LEASE_SECONDS, RecordedProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import FallbackAtomicMap, LocalAtomicMap
-from tests.support.scripted_provider import MemoryReplies, Server, clock, request, virtually
+from tests.support.models.scripted_provider import MemoryReplies, Server, clock, request, virtually
 
 LIMITS = BreakerLimits()
 

@@ -35,25 +35,25 @@ def run(arguments: Sequence[str]) -> int:
     Raises:
         BadInput: a file can't be read.
     """
-    given = parse(arguments)
-    path = given.path or given.ours.name
+    options = parse(arguments)
+    path = options.path or options.ours.name
     try:
-        base, ours, theirs = (file.read_bytes() for file in (given.base, given.ours, given.theirs))
+        base, ours, theirs = (file.read_bytes() for file in (options.base, options.ours, options.theirs))
     except OSError as error:
         reason = f"{error.filename} can't be read: {error.strerror}"
         raise BadInput("files", reason, "Give three files: BASE OURS THEIRS") from error
     try:
-        common = None if str(given.base) == os.devnull else base
-        result = merge_files(common, ours, theirs, path, is_checked_later=given.checked_later)
+        common = None if str(options.base) == os.devnull else base
+        result = merge_files(common, ours, theirs, path, is_checked_later=options.checked_later)
     except Unavailable as error:  # to git, each error is a conflict, and the output what is known of it
         result = MergeResult(whole_sides(ours, theirs), str(error))
     if result.refusal:
         sys.stderr.write(f"{path}: {result.refusal}\n")
-    if given.output is None:
+    if options.output is None:
         sys.stdout.buffer.write(result.content)
         sys.stdout.buffer.flush()
     else:
-        given.output.write_bytes(result.content)
+        options.output.write_bytes(result.content)
     return 1 if result.refusal else 0
 
 

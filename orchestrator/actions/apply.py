@@ -98,16 +98,16 @@ async def apply(
         BadInput: the job has not ended or has no result, or the merge would touch uncommitted work.
         Unavailable: the job's repository can't be reached.
     """
-    found = await read_job_changes(fleet, job)
-    if running := next((one for one in found.jobs if not one.ended), None):
+    changes = await read_job_changes(fleet, job)
+    if running := next((member for member in changes.jobs if not member.ended), None):
         short = running.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} is still {running.status}", f"Wait for it: convoy watch {short}")
-    if found.workspace is None or not found.own:
-        short = found.latest.job_id[:SHORT_ID]
+    if changes.workspace is None or not changes.own:
+        short = changes.latest.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
-    diff, base = await diff_of(fleet, found, with_binary=False), found.workspace.base
+    diff, base = await diff_of(fleet, changes, with_binary=False), changes.workspace.base
     try:
-        return await asyncio.to_thread(_apply, found, diff, base, directory, fleet.cache, squash)
+        return await asyncio.to_thread(_apply, changes, diff, base, directory, fleet.cache, squash)
     except pygit2.NotFoundError as error:
         reason = "it lacks a part of its history, as a partial clone does"
         raise BadInput("repository", reason, f"Use a full clone, or merge {base.branch} with git") from error
@@ -174,31 +174,45 @@ def _lacking(repo: pygit2.Repository, head: str, commit: str) -> tuple[str | Non
     """Return the result's last squashed commit, its later ones, and whether `head` has their work already."""
     since = _last_squashed(repo, head, commit)
     new = list(walk(repo, commit, [head, *filter(None, [since])]))
-    tasks = [one.task for one in map(trailers.of_commit, new) if one is not None]
+    tasks = [trailer.task for trailer in map(trailers.of_commit, new) if trailer is not None]
     return since, new, not new or is_merged(repo, commit, head, tasks if len(tasks) == len(new) else ())
 
 
 def _last_squashed(repo: pygit2.Repository, head: str, commit: str) -> str | None:
     """Return the newest commit of the result that `head` holds as a squash, or the result itself."""
-    named = {one for own in walk(repo, head, [commit]) for one in _SQUASHED.findall(trailers.text_of(own))}
-    if any(one in repo and contains(repo, one, commit) for one in named):
+    named = {
+        squashed_id
+        for own in walk(repo, head, [commit])
+        for squashed_id in _SQUASHED.findall(trailers.text_of(own))
+    }
+    if any(squashed_id in repo and contains(repo, squashed_id, commit) for squashed_id in named):
         return commit
-    return next((str(one.id) for one in walk(repo, commit, [head]) if str(one.id) in named), None)
+    return next(
+        (str(ancestor.id) for ancestor in walk(repo, commit, [head]) if str(ancestor.id) in named), None
+    )
 
 
 def _holds_all(commits: Sequence[pygit2.Commit], found: JobChanges) -> bool:
     """Return whether these commits go back to the job's first change."""
     first = found.own[0]
     named = (trailers.parse(trailers.text_of(commit)) for commit in commits)
-    return any(one and (one.task, one.change) == (first.task_id, first.number) for one in named)
+    return any(
+        trailer and (trailer.task, trailer.change) == (first.task_id, first.number) for trailer in named
+    )
 
 
 def _other_jobs(commits: Sequence[pygit2.Commit], found: JobChanges) -> tuple[str, ...]:
     """Name the other jobs that have changes among these commits."""
     own = {job.job_id for job in found.jobs}
-    named = (trailers.parse(trailers.text_of(one)) for one in reversed(commits) if len(one.parent_ids) == 1)
+    named = (
+        trailers.parse(trailers.text_of(commit))
+        for commit in reversed(commits)
+        if len(commit.parent_ids) == 1
+    )
     others = list(
-        dict.fromkeys(one.job[:SHORT_ID] for one in named if one and one.job and one.job not in own)
+        dict.fromkeys(
+            trailer.job[:SHORT_ID] for trailer in named if trailer and trailer.job and trailer.job not in own
+        )
     )
     if not others:
         return ()
@@ -208,7 +222,7 @@ def _other_jobs(commits: Sequence[pygit2.Commit], found: JobChanges) -> tuple[st
 
 def _commits_of_people(commits: Sequence[pygit2.Commit]) -> tuple[str, ...]:
     """Name the commits that no agent has made, such as those of the branch on which the job began."""
-    texts = (trailers.text_of(one) for one in reversed(commits) if len(one.parent_ids) == 1)
+    texts = (trailers.text_of(commit) for commit in reversed(commits) if len(commit.parent_ids) == 1)
     subjects = [f"“{first_line(text)}”" for text in texts if trailers.parse(text) is None]
     if not subjects:
         return ()
@@ -218,10 +232,12 @@ def _commits_of_people(commits: Sequence[pygit2.Commit]) -> tuple[str, ...]:
 
 def _squash_message(title: str, commit: str, commits: Sequence[pygit2.Commit]) -> str:
     """Return a message that lists the commits, and keeps the trailers by which later jobs know a squash."""
-    texts = [trailers.text_of(one) for one in reversed(commits)]
+    texts = [trailers.text_of(included) for included in reversed(commits)]
     listed = [f"* {first_line(text)}" for text in texts[:MAX_LISTED]]
     if len(texts) > MAX_LISTED:
         listed.append(f"* and {len(texts) - MAX_LISTED} more")
-    lines = [f"Convoy-Task: {one.task}" for one in map(trailers.parse, texts) if one and one.task]
+    lines = [
+        f"Convoy-Task: {trailer.task}" for trailer in map(trailers.parse, texts) if trailer and trailer.task
+    ]
     lines += [line for text in texts for line in _WEAKENED.findall(text)]
     return "\n".join((title, "", *listed, "", *dict.fromkeys(lines), f"Convoy-Squashed: {commit}", ""))

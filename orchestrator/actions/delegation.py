@@ -68,10 +68,10 @@ def delegated_successor(successor: JobSpec, job: JobState, jobs: Sequence[JobSta
     first = family[0].spec.budget.usd if family[0].spec else 0
     if not (limit := min(filter(None, (first, limit)), default=0)):
         return successor
-    if running := next((one for one in family if not one.ended), None):
+    if running := next((member for member in family if not member.ended), None):
         reason = f"job {running.job_id} continues the same work, and holds the rest of its budget"
         raise BadInput("budget", reason, "Wait for that job, and call again")
-    if (left := limit - sum(job_cost(one, one.usd) for one in family)) < LEAST_USD:
+    if (left := limit - sum(job_cost(member, member.usd) for member in family)) < LEAST_USD:
         reason = f"job {short} has spent its {dollars(limit)}, with its retries and follow-ups"
         raise BadInput("budget", reason, "Only the user can allow more, with `convoy retry` or `convoy tell`")
     return replace(successor, budget=replace(successor.budget, usd=min(left, successor.budget.usd or left)))

@@ -38,7 +38,7 @@ class Leftovers:
         job, spec = self.job, self.spec
         if spec.until:  # its finder lists what is left
             pilot = 0 if job.campaign.pilot in (Pilot.WAITING, Pilot.APPROVED) else spec.pilot
-            silenced = count_silenced(one for state in job.tasks.values() for one in state.weakened)
+            silenced = count_silenced(finding for state in job.tasks.values() for finding in state.weakened)
             retry = replace(
                 spec.retry, job=job.job_id, rules=job.rule_texts, silenced=spec.retry.silenced + silenced
             )

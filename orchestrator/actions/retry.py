@@ -95,7 +95,7 @@ async def _check_unfinished(fleet: Fleet, job: JobState, state: TaskState) -> No
     if state.status is TaskStatus.DONE and files_taken_back(job).get(state.task.task_id):
         reason = f"the edits of task {short} have landed, and were taken back"
         raise BadInput("TASK", reason, f"Retry its job: convoy retry {job.job_id[:SHORT_ID]}")
-    if state.status is TaskStatus.DONE or any(one.task_id == rescue_id(state.task) for one in changes):
+    if state.status is TaskStatus.DONE or any(change.task_id == rescue_id(state.task) for change in changes):
         raise BadInput("TASK", f"task {short} is done", f'To ask for more: convoy tell {short} "…"')
 
 
@@ -116,7 +116,7 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     changes = await fleet.workspaces().changes(job.spec.workspace, job.since) if job.units else ()
     without_drafts = {name for name, role in fleet.roles.items() if role.needs_path}
     spec = Leftovers(
-        job, job.spec, files_taken_back(job), {one.task_id for one in changes}, without_drafts
+        job, job.spec, files_taken_back(job), {change.task_id for change in changes}, without_drafts
     ).plan()
     return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
 

@@ -74,8 +74,8 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
     is_listed = not (spec.planner or spec.until)
     tasks = _tasks(spec, selection, source.commit) if is_listed else ()
-    if is_listed and (bad := unplannable(tasks)) is not None:
-        raise bad
+    if is_listed and (error := unplannable(tasks)) is not None:
+        raise error
     files = tuple(file.path for file in selection.files)
     return Preview(
         spec, source.commit, files, selection.absent, selection.skipped, tasks, bool(job.workspace)
@@ -86,8 +86,8 @@ def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Sele
     """Return the job's files. An error about a path names the task that has it."""
     try:
         return choose(named_paths(spec.tasks))
-    except BadInput as bad:
-        raise BadInput(field_of(spec, bad.field), bad.reason, bad.remedy) from bad
+    except BadInput as error:
+        raise BadInput(field_of(spec, error.field), error.reason, error.remedy) from error
 
 
 def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, ...]:

@@ -57,7 +57,7 @@ async def tell(
     jobs = await fleet.jobs().jobs()
     job, state = latest_task(jobs, task_in(jobs, wanted)[1].task.task_id)
     task = state.task
-    if seen is not None and any(one.number > seen and one.text == text for one in task.messages):
+    if seen is not None and any(message.number > seen and message.text == text for message in task.messages):
         return Continuation(job, state, is_repeated=True)
     if question and (state.question is None or state.question.number != question):
         raise BadInput("question", "it is not open any more", "Send a message to the agent instead")
@@ -134,6 +134,8 @@ def plan_follow_up(
         sources.append(job)
     if len({job.spec.repository for job in sources if job.spec}) != 1:
         raise BadInput("TASK", "a follow-up needs tasks of exactly one repository", "Start one for each")
-    told = list(states.values())
-    spec = follow_up(max(sources, key=lambda job: job.submitted_at), told, len(continuing_jobs(jobs, told)))
+    recipients = list(states.values())
+    spec = follow_up(
+        max(sources, key=lambda job: job.submitted_at), recipients, len(continuing_jobs(jobs, recipients))
+    )
     return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))

@@ -57,11 +57,11 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
         raise BadInput("job", reason, "Undo the later jobs first, or use `git revert` on the branch")
     if answer.kind is not AnswerKind.LANDED:
         raise BadInput("job", f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
-    made = await _proposed(log, workspace, task_id, begin)
-    if not made.edits and isinstance(made.result, Worked) and made.result.stayed:
-        raise BadInput("job", made.summary, "Undo the later jobs first, or edit the files")
+    proposed = await _proposed(log, workspace, task_id, begin)
+    if not proposed.edits and isinstance(proposed.result, Worked) and proposed.result.stayed:
+        raise BadInput("job", proposed.summary, "Undo the later jobs first, or edit the files")
     published = await publish(fleet, workspace, answer.change, job.spec.pull_request)
-    return Undone(answer.change, made.summary, published)
+    return Undone(answer.change, proposed.summary, published)
 
 
 async def _check_changed(fleet: Fleet, workspace: str, job: JobState, paths: tuple[str, ...]) -> None:
@@ -74,7 +74,7 @@ async def _check_changed(fleet: Fleet, workspace: str, job: JobState, paths: tup
     workspaces = fleet.workspaces()
     await workspaces.snapshot(workspace, (), after=job.change)
     changes = await workspaces.changes(workspace)
-    changed = {file.path for one in changes if one.job_id == job.job_id for file in one.files}
+    changed = {file.path for change in changes if change.job_id == job.job_id for file in change.files}
     for path in paths:
         if path not in changed:
             near = get_close_matches(path, changed, 1) or sorted(changed)[:1]

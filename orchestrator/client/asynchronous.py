@@ -99,8 +99,8 @@ class AsyncClient:
     async def diff(self, job: str, *, with_binary: bool = True) -> JobDiff:
         """Return what a job has changed so far, with its retries and follow-ups."""
         async with self._control.visit() as visit:
-            found = await find_job(visit.fleet.jobs(), job)
-            return await read_job_diff(visit.fleet, found, with_binary=with_binary)
+            state = await find_job(visit.fleet.jobs(), job)
+            return await read_job_diff(visit.fleet, state, with_binary=with_binary)
 
     async def why(self, path: str, line: int, job: str | None = None) -> Causes:
         """Return the change, task and votes behind a line, on the branch of `job` or else the latest one."""

@@ -79,7 +79,7 @@ class Launches:
         written = {log: log.stat().st_mtime for log in (self._data / LOGS).glob("start-*.log")}
         recent = (log for log in written if written[log] > time.time() - _LISTED_SECONDS)
         launches = map(self._read, sorted(recent, key=written.__getitem__, reverse=True))
-        return [one for one in launches if one.is_running or one.failure]
+        return [launch for launch in launches if launch.is_running or launch.failure]
 
     def _read(self, log: Path) -> Launch:
         is_running = (log in self._processes and self._processes[log].poll() is None) or is_locked(log)

@@ -145,10 +145,10 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
 def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullRequestSpec | None:
     """Return a job's `pull_request`, overridden by the options."""
     names = ("pr_base", "pr_remote", "pr_fork", "allow_ci_changes", "allow_uncommitted")
-    given = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
+    overrides = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
     if known is not None or options.get("pr"):
-        return replace(known or PullRequestSpec(), **given)
-    if given.keys() - {"remote"}:  # the remote also has the issues
+        return replace(known or PullRequestSpec(), **overrides)
+    if overrides.keys() - {"remote"}:  # the remote also has the issues
         raise BadInput("--pr", "it is missing, and other options need it", "Add --pr")
     return None
 

@@ -58,8 +58,8 @@ def default_account(role: Role, settings: Settings, environment: Mapping[str, st
         has_own = any(environment.get(f"{ENV_PREFIX}ANTHROPIC_{kind}") for kind in ("BASE_URL", "API_KEY"))
         if role.provider != "anthropic" or has_own:
             return account
-        found = claude_account(account, environment)
-        return account if _chooses_other(role, found) else found
+        configured = claude_account(account, environment)
+        return account if _chooses_other(role, configured) else configured
     name = role.options.get("preset", "")
     if name not in presets():
         return account_named("openai", settings, environment) if "key" in role.options else None
@@ -75,8 +75,8 @@ def default_account(role: Role, settings: Settings, environment: Mapping[str, st
         if alone.url and not is_same_server(alone.url, account.url):
             replacing = account_named(preset.api, settings, {**environment, variable: alone.url})
             return replace(replacing, name=f"${own}")
-    found = configured_account(name, account, environment)
-    return account if found.cloud and _chooses_other(role, found) else found
+    configured = configured_account(name, account, environment)
+    return account if configured.cloud and _chooses_other(role, configured) else configured
 
 
 def _chooses_other(role: Role, account: Account) -> bool:
@@ -88,9 +88,13 @@ def _chooses_other(role: Role, account: Account) -> bool:
 
 def with_accounts(role: Role, settings: Settings, environment: Mapping[str, str]) -> Role:
     """Return a role whose providers name their server and their key in their options."""
-    providers = [(one, default_account(one, settings, environment)) for _, one in role.by_provider()]
+    providers = [
+        (variant, default_account(variant, settings, environment)) for _, variant in role.by_provider()
+    ]
     first, *others = (_options(*provider) for provider in providers)
-    further = tuple(replace(one, options=options) for one, options in zip(role.next, others, strict=True))
+    further = tuple(
+        replace(fallback, options=options) for fallback, options in zip(role.next, others, strict=True)
+    )
     account = providers[0][1]
     deployment = account.model if account and first.get("key") == account.name else ""
     return replace(role, model=role.model or deployment, options=first, next=further)
@@ -122,11 +126,14 @@ def accounts_of(
     settings: Settings, roles: Mapping[str, Role], environment: Mapping[str, str]
 ) -> list[Account]:
     """Return all accounts that these roles may use."""
-    providers = [one for role in roles.values() for _, one in role.by_provider()]
-    defaults = filter(None, (default_account(one, settings, environment) for one in providers))
+    providers = [variant for role in roles.values() for _, variant in role.by_provider()]
+    defaults = filter(None, (default_account(provider, settings, environment) for provider in providers))
     accounts = {account.name: account for account in defaults}
-    named = {*_URL_VARIABLES, *(one.options["key"] for one in providers if "key" in one.options)}
+    named = {
+        *_URL_VARIABLES,
+        *(provider.options["key"] for provider in providers if "key" in provider.options),
+    }
     return [
         *accounts.values(),
-        *(account_named(one, settings, environment) for one in named - accounts.keys()),
+        *(account_named(name, settings, environment) for name in named - accounts.keys()),
     ]

@@ -109,15 +109,15 @@ def find_connection(settings: Settings) -> Connection:
         Unavailable: neither says where they are.
         BadInput: fleet.json can't be read.
     """
-    given = settings.model_fields_set
-    found = read_connection(settings.data)
-    if found is not None and settings.kafka in ("", found.kafka):
+    explicit = settings.model_fields_set
+    announced = read_connection(settings.data)
+    if announced is not None and settings.kafka in ("", announced.kafka):
         return Connection(
-            kafka=found.kafka,
-            redis=settings.redis or found.redis,
-            prefix=settings.prefix if "prefix" in given else found.prefix,
-            partitions=settings.partitions if "partitions" in given else found.partitions,
-            embedded=found.embedded,
+            kafka=announced.kafka,
+            redis=settings.redis or announced.redis,
+            prefix=settings.prefix if "prefix" in explicit else announced.prefix,
+            partitions=settings.partitions if "partitions" in explicit else announced.partitions,
+            embedded=announced.embedded,
         )
     remedy = "or run `convoy up` in this directory, which finds or starts one"
     if elsewhere := container_remedy():
@@ -157,7 +157,9 @@ def redactor_of(
 ) -> Redactor:
     """Return the redactor for every secret that a process with these settings holds. `redis` is its URL."""
     urls = [redis, settings.schema_registry, *environment.values()]
-    urls += (one.options.get("base_url", "") for role in roles.values() for _, one in role.by_provider())
+    urls += (
+        variant.options.get("base_url", "") for role in roles.values() for _, variant in role.by_provider()
+    )
     secrets = credentials_of(settings, roles, environment).values()
     held = [
         *secrets,
@@ -221,33 +223,33 @@ async def connect(
         BadInput: a setting or a role can't be used.
         Unavailable: the broker, Redis or the schema registry does not answer, or none is set.
     """
-    found = find_connection(settings)
-    topics = Topics(found.prefix, found.partitions)
+    connection = find_connection(settings)
+    topics = Topics(connection.prefix, connection.partitions)
     roles = roles_of(settings)
     registry = ConfluentRegistry.connect(settings.schema_registry) if settings.schema_registry else None
     codec = Codec.create(registry, topics, (*roles, *SERVICE_ROLES))
     patience = PATIENCE_SECONDS if process == CLIENT else START_SECONDS
-    client = kafka_settings(settings, found.kafka)
+    client = kafka_settings(settings, connection.kafka)
     if process == CLIENT:  # a process of the fleet repeats a write that timed out; a command has one attempt
         client = {"delivery.timeout.ms": f"{RETRY_SECONDS * 1000:.0f}", **client}
-    bus = KafkaBus(client, embedded=found.embedded, patience=patience)
-    redis = open_redis(found.redis)
+    bus = KafkaBus(client, embedded=connection.embedded, patience=patience)
+    redis = open_redis(connection.redis)
     fleet = Fleet(
         bus=bus,
         redis=redis,
-        redis_prefix=found.prefix,
+        redis_prefix=connection.prefix,
         codec=codec,
         topics=topics,
         roles=roles,
         credentials=credentials_of(settings, roles, environment),
-        settings=settings.for_workers(found.kafka, found.redis),
-        redact=redactor_of(settings, roles, environment, found.redis),
+        settings=settings.for_workers(connection.kafka, connection.redis),
+        redact=redactor_of(settings, roles, environment, connection.redis),
         keep=Keep(settings.keep_prompts_seconds, settings.keep_prompts_megabytes),
     )
     try:
         await check_redis(redis)
-        with tracing(settings, process, instance or f"{socket.gethostname()}-{os.getpid()}") as told:
-            yield replace(fleet, tracing=told)
+        with tracing(settings, process, instance or f"{socket.gethostname()}-{os.getpid()}") as tracer:
+            yield replace(fleet, tracing=tracer)
     finally:
         await bus.close()
         await redis.aclose()

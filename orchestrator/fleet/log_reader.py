@@ -83,11 +83,11 @@ class LogReader:
         clock = asyncio.get_running_loop().time
         moved = clock()
         while position < end:
-            found = await self._reader.read(at, position, BATCH, READ_SECONDS)
-            for record in found:
+            batch = await self._reader.read(at, position, BATCH, READ_SECONDS)
+            for record in batch:
                 if record.offset < end:
                     yield record
-            passed = max(await self._reader.position(at), found[-1].offset + 1 if found else 0)
+            passed = max(await self._reader.position(at), batch[-1].offset + 1 if batch else 0)
             if passed > position:
                 self._progress(min(passed, end) - position)
                 position, moved = passed, clock()

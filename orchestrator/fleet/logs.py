@@ -40,12 +40,12 @@ class Unrepeated(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         """Return whether the message was not let through within `QUIET_SECONDS`."""
         now = self._clock()
-        said = (record.name, _NUMBERS.sub("#", record.getMessage()))
-        if now - self._last.get(said, -QUIET_SECONDS) < QUIET_SECONDS:
+        key = (record.name, _NUMBERS.sub("#", record.getMessage()))
+        if now - self._last.get(key, -QUIET_SECONDS) < QUIET_SECONDS:
             return False
         if len(self._last) >= MAX_REMEMBERED:
             self._last.clear()
-        self._last[said] = now
+        self._last[key] = now
         return True
 
 

@@ -48,9 +48,9 @@ def presence_of(role: Role) -> Presence:
         hosts = " and ".join(map(host_of, vendor_servers(role))) or "its vendor"
         return Presence((f"{hosts} directly, with a subscription",), is_subscription=True)
     model = model_of(role)
-    models = [one for _, one in model.by_provider() if one.provider in MODEL_PROVIDERS]
+    models = [variant for _, variant in model.by_provider() if variant.provider in MODEL_PROVIDERS]
     # A coding agent's model is known only from its requests.
-    assumptions = (budget_price(one).assumption for one in models if model is role)
+    assumptions = (budget_price(variant).assumption for variant in models if model is role)
     return Presence(tuple(map(_server, models)), tuple(filter(None, assumptions)))
 
 
@@ -74,8 +74,8 @@ async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
 
 async def running_workers(fleet: Fleet, roles: Iterable[str]) -> Mapping[str, Presence]:
     """Return those of the roles whose worker was running within the last `KEEP_SECONDS`."""
-    found = {role: await fleet.redis.get(_key(fleet, role)) for role in roles}
-    return {role: decoding.from_json(raw, type=Presence) for role, raw in found.items() if raw}
+    stored = {role: await fleet.redis.get(_key(fleet, role)) for role in roles}
+    return {role: decoding.from_json(raw, type=Presence) for role, raw in stored.items() if raw}
 
 
 def outdated_shares(workers: Iterable[Presence], sandbox: SandboxSettings) -> list[str]:

@@ -15,7 +15,9 @@ class Queues:
     def __init__(self, bus: Bus, topics: Topics, roles: Sequence[str]) -> None:
         self._bus, self._partitions = bus, topics.partitions
         names = set(map(topics.tasks, roles))
-        self._unchecked = {one.name: one.config for one in topics.settings(tuple(roles)) if one.name in names}
+        self._unchecked = {
+            topic.name: topic.config for topic in topics.settings(tuple(roles)) if topic.name in names
+        }
 
     async def create_for(self, outputs: Iterable[Outgoing]) -> None:
         """Create the missing queues that these records go to.
@@ -23,7 +25,11 @@ class Queues:
         Raises:
             Unavailable: the broker can't be reached, or refuses.
         """
-        if new := {one.topic: self._unchecked[one.topic] for one in outputs if one.topic in self._unchecked}:
+        if new := {
+            output.topic: self._unchecked[output.topic]
+            for output in outputs
+            if output.topic in self._unchecked
+        }:
             await self._bus.create_topics(new, self._partitions)
             for name in new:
                 del self._unchecked[name]

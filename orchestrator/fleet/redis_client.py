@@ -95,12 +95,12 @@ async def check_redis(redis: Redis) -> None:
         Unavailable: it does not, or is one.
     """
     try:
-        about = await redis.info("cluster")
+        info = await redis.info("cluster")
     except NoPermissionError:
         return  # It answers, and may be what it should.
     except (RedisError, OSError) as error:
         raise redis_unavailable(error) from error
-    if about.get("cluster_enabled"):
+    if info.get("cluster_enabled"):
         raise unavailable("it runs in cluster mode")
 
 
@@ -111,7 +111,7 @@ def redis_unavailable(error: Exception) -> Unavailable:
 
 def unavailable(reason: str) -> Unavailable:
     """Redis failed for this reason. Its own words decide which remedy is named."""
-    remedy = next((remedy for said, remedy in _REMEDIES if said in reason), _UNREACHED)
+    remedy = next((remedy for fragment, remedy in _REMEDIES if fragment in reason), _UNREACHED)
     return Unavailable("Redis", reason, remedy)
 
 

@@ -42,7 +42,7 @@ def find_data(directory: Path | None = None) -> Path:
     """Return the fleet's directory, if none is given: one for a whole git repository, wherever in it a
     command runs. Two fleets on one repository would publish two histories to one branch."""
     here = directory or Path.cwd()
-    root = next((one for one in (here, *here.parents) if os.path.exists(one / ".git")), here)
+    root = next((folder for folder in (here, *here.parents) if os.path.exists(folder / ".git")), here)
     return Path(DATA_NAME) if root == here and directory is None else root / DATA_NAME
 
 
@@ -67,7 +67,7 @@ def _split_at(separators: str) -> BeforeValidator:
 
     def split(value: object) -> object:
         return (
-            [one.strip() for one in re.split(f"[{separators}]", value) if one.strip()]
+            [item.strip() for item in re.split(f"[{separators}]", value) if item.strip()]
             if isinstance(value, str)
             else value
         )
@@ -83,10 +83,10 @@ def _check_shown_path(given: str) -> str:
 
 
 def _check_shared_file(entry: str) -> str:
-    name, given = split_entry(entry)
-    source = os.path.normpath(os.path.expanduser(given))
+    name, named_source = split_entry(entry)
+    source = os.path.normpath(os.path.expanduser(named_source))
     if not os.path.isabs(source):
-        raise ValueError(f"{given!r} must be an absolute path, such as $PWD/{given}")
+        raise ValueError(f"{named_source!r} must be an absolute path, such as $PWD/{named_source}")
     if name and not is_normal(name):
         raise ValueError(f"{name!r} must be a path from the top of a checkout, such as config/.env")
     return f"{name}={source}" if name else source

@@ -51,8 +51,8 @@ def tracing(settings: Settings, process: str, instance: str) -> Iterator[Tracing
             "Install codeconvoy[otel], or unset it",
         ) from missing
     exporter = OTLPSpanExporter(settings.otel_endpoint.rstrip("/") + TRACES_PATH, timeout=EXPORT_SECONDS)
-    with exporting(exporter, process, instance) as told:
-        yield told
+    with exporting(exporter, process, instance) as process_tracing:
+        yield process_tracing
 
 
 @contextmanager
@@ -86,6 +86,6 @@ class Traced(logging.Filter):
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Let every record through."""
-        told = get_current_span().get_span_context()
-        record.trace = f" trace_id={told.trace_id:032x} span_id={told.span_id:016x}" if told.is_valid else ""
+        span = get_current_span().get_span_context()
+        record.trace = f" trace_id={span.trace_id:032x} span_id={span.span_id:016x}" if span.is_valid else ""
         return True

@@ -37,11 +37,11 @@ def _testers(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         yield BadInput("accept.tests", "it is empty", "Name globs of test files, or leave it out")
     try:
         compile_globs(spec.accept.tests, "accept.tests")
-    except BadInput as bad:
-        yield bad
+    except BadInput as error:
+        yield error
     per_file = {f"pipeline.test[{i}]": name for i, name in enumerate(spec.pipeline.test)}
     per_file |= {
-        f"tasks[{i}].role": one.role for i, one in enumerate(spec.tasks) if one.kind is TaskKind.TEST
+        f"tasks[{i}].role": task.role for i, task in enumerate(spec.tasks) if task.kind is TaskKind.TEST
     }
     for field, name in per_file.items():
         if name in roles and roles[name].provider == CODING_AGENT:

@@ -109,7 +109,7 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     """A remedy for a name that does not exist."""
     names = sorted(known)
     close = difflib.get_close_matches(name, names, 1) or [
-        one for one in names if name and one.startswith(name)
+        candidate for candidate in names if name and candidate.startswith(name)
     ]
     return f"Did you mean {close[0]}?" if close else f"There are: {', '.join(names)}"
 
@@ -238,16 +238,18 @@ def _complaint(raw: dict[str, Any]) -> str:
 
 def _type_at(field: str) -> inspect.Type:
     """The declared type of a field, by its dotted name."""
-    found: inspect.Type = inspect.type_info(JobSpec)
+    field_type: inspect.Type = inspect.type_info(JobSpec)
     for name, index in re.findall(r"([a-z_]+)|(\[)", _KEY.sub("[", field)):
-        if isinstance(found, inspect.DictType):
-            found = found.value_type
+        if isinstance(field_type, inspect.DictType):
+            field_type = field_type.value_type
         elif index:
-            assert isinstance(found, inspect.VarTupleType)
-            found = found.item_type
+            assert isinstance(field_type, inspect.VarTupleType)
+            field_type = field_type.item_type
         else:
-            assert isinstance(found, inspect.StructType)
-            found = next(known.type for known in found.fields if known.name == name)
-        if isinstance(found, inspect.UnionType):
-            found = next(one for one in found.types if not isinstance(one, inspect.NoneType))
-    return found
+            assert isinstance(field_type, inspect.StructType)
+            field_type = next(known.type for known in field_type.fields if known.name == name)
+        if isinstance(field_type, inspect.UnionType):
+            field_type = next(
+                member for member in field_type.types if not isinstance(member, inspect.NoneType)
+            )
+    return field_type

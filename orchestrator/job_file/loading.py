@@ -114,7 +114,9 @@ def spec_of_goals(
         usd: a limit for all of them; 0: none.
         workspace: the job's; empty: the one that all jobs on this repository share.
     """
-    root = next((one for one in (directory, *directory.parents) if (one / ".git").exists()), directory)
+    root = next(
+        (folder for folder in (directory, *directory.parents) if (folder / ".git").exists()), directory
+    )
     tasks = (TaskSpec(role=agents[i % len(agents)], goal=goal) for i, goal in enumerate(goals))
     return JobSpec(
         repository=str(root),
@@ -176,8 +178,8 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     for text in texts:
         try:
             text()
-        except BadInput as bad:
-            yield bad
+        except BadInput as error:
+            yield error
     if not spec.goal.strip() and not (spec.tasks and all(task.goal.strip() for task in spec.tasks)):
         yield BadInput("goal", "it is empty", "Write what the agents should do")
     yield from campaign_problems(spec, roles)
@@ -252,8 +254,8 @@ def _task(task: TaskSpec, field: str, roles: Mapping[str, Role]) -> Iterator[Bad
     for path, at in named:
         try:
             _check_spelling(path, at, path)
-        except BadInput as bad:
-            yield bad
+        except BadInput as error:
+            yield error
 
 
 def _check_spelling(given: str, field: str, path: str) -> None:
@@ -274,8 +276,8 @@ def _without_path(task: TaskSpec, field: str, roles: Mapping[str, Role]) -> Iter
         yield BadInput(f"{field}.also", "the task has no path", "Use globs in `writes`")
     try:
         compile_globs(task.writes, f"{field}.writes")
-    except BadInput as bad:
-        yield bad
+    except BadInput as error:
+        yield error
 
 
 def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
@@ -391,8 +393,8 @@ def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 def _retry(spec: JobSpec) -> Iterator[BadInput]:
     try:
         check_rules(map(new_rule, spec.retry.rules))
-    except BadInput as bad:
-        yield BadInput("retry.rules", bad.reason, "Use `convoy retry`")
+    except BadInput as error:
+        yield BadInput("retry.rules", error.reason, "Use `convoy retry`")
     for i, task in enumerate(spec.retry.tasks):
         field = f"retry.tasks[{i}]"
         if not 0 <= task.index < len(spec.tasks):

@@ -26,15 +26,15 @@ def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
     """
     if spec.planner not in roles or roles[spec.planner].needs_path:
         return replace(spec, plans_goals=False)
-    given, default = spec.pipeline, Pipeline()
-    authors = () if given.generate == default.generate else given.generate
+    current, default = spec.pipeline, Pipeline()
+    authors = () if current.generate == default.generate else current.generate
     if roles[spec.planner].kind is not RoleKind.EDIT:
         authors = tuple(name for name in authors if name != spec.planner)
     pipeline = replace(
-        given,
+        current,
         generate=authors or (spec.planner,),
-        review=() if given.review == default.review else given.review,
-        test=() if given.test == default.test else given.test,
+        review=() if current.review == default.review else current.review,
+        test=() if current.test == default.test else current.test,
     )
     return replace(spec, pipeline=pipeline, plans_goals=True)
 
@@ -110,4 +110,4 @@ class _Dumper(yaml.SafeDumper):
     def represent_sequence(
         self, tag: str, sequence: Any, flow_style: bool | None = None
     ) -> yaml.SequenceNode:
-        return super().represent_sequence(tag, sequence, all(isinstance(one, str) for one in sequence))
+        return super().represent_sequence(tag, sequence, all(isinstance(item, str) for item in sequence))

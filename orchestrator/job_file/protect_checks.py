@@ -19,8 +19,8 @@ def protect_problems(spec: JobSpec) -> Iterator[BadInput]:
         return
     try:
         compile_globs(spec.protect, "protect")
-    except BadInput as bad:
-        yield bad
+    except BadInput as error:
+        yield error
     for i, task in enumerate(spec.tasks):
         for path in (task.path, *task.also) if task.kind is TaskKind.EDIT else ():
             if path and matches(spec.protect, path):

@@ -19,8 +19,8 @@ def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
     yield from _remote_problems(spec.repository, wanted.remote, wanted.fork)
     try:
         check_branch(wanted.base or "main")
-    except BadInput as bad:
-        yield BadInput("pull_request.base", bad.reason, bad.remedy)
+    except BadInput as error:
+        yield BadInput("pull_request.base", error.reason, error.remedy)
     if len(wanted.title) > MAX_TITLE_CHARS or "\n" in wanted.title:
         yield BadInput("pull_request.title", f"it is no line of up to {MAX_TITLE_CHARS} characters", "Cut it")
     if len(wanted.closes) > MAX_ISSUES:
@@ -41,8 +41,8 @@ def _remote_problems(repository: str, remote: str, fork: str) -> Iterator[BadInp
         if not isinstance(locate(repository), Remote):
             return  # the names of its remotes are checked when it is read
         is_url = isinstance(locate(remote or repository), Remote)
-    except BadInput as bad:
-        yield BadInput("pull_request.remote", bad.reason, bad.remedy)
+    except BadInput as error:
+        yield BadInput("pull_request.remote", error.reason, error.remedy)
         return
     if not is_url:
         reason = f"{remote!r} is no URL, and a repository that is given as a URL has no named remotes"

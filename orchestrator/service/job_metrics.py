@@ -63,10 +63,10 @@ class JobMetrics(Collector, Observer[JobState]):
 
         def counter(name: str, text: str, **labels: tuple[str, ...]) -> Counter:
             """Exposes all of these values from the start: `increase` takes no notice of a first one."""
-            made = Counter(f"convoy_{name}", text, list(labels), registry=registry)
+            metric = Counter(f"convoy_{name}", text, list(labels), registry=registry)
             for values in product(*labels.values()) if labels else ():
-                made.labels(*values)
-            return made
+                metric.labels(*values)
+            return metric
 
         self._now = now
         self._open: dict[int, dict[str, _OpenJob]] = {}

@@ -27,6 +27,6 @@ def _obstacle(fleet: Fleet, name: str) -> str:
         return "There is no such role. `convoy roles` lists them"
     try:
         check_role(fleet.roles[name], fleet.credentials)
-    except BadInput as bad:
-        return f"{bad.reason}. {bad.remedy}"
+    except BadInput as error:
+        return f"{error.reason}. {error.remedy}"
     return ""

@@ -48,18 +48,18 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
             for path in paths
         ],
         "tests": view.tests,
-        "overlaps": [{"task_id": state.task.task_id, **asdict(one)} for state, one in view.overlaps],
+        "overlaps": [{"task_id": state.task.task_id, **asdict(overlap)} for state, overlap in view.overlaps],
         "troubles": view.troubles,
         "warnings": view.warnings,
         "answers": [
-            {"task_id": one.state.task.task_id, "goal": one.state.task.goal, "answer": one.answer}
-            for one in view.tasks
-            if one.answer
+            {"task_id": task.state.task.task_id, "goal": task.state.task.goal, "answer": task.answer}
+            for task in view.tasks
+            if task.answer
         ],
         "plan": job.planned.tasks if job.planned else None,
         "questions": [
-            {"task_id": task_id, "question": one.number, "text": one.text}
-            for task_id, one in view.questions.items()
+            {"task_id": task_id, "question": question.number, "text": question.text}
+            for task_id, question in view.questions.items()
         ],
         "decisions": view.decisions,
         "retry_of": job.spec.retry.job if job.spec else "",
@@ -76,9 +76,14 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "commands": list(view.next_commands.values()),
         "left_in_queue": [state.task.task_id for state in view.left_in_queue],
         "weakened": [
-            {"task_id": state.task.task_id, "kind": one.kind, "name": one.name, "reason": one.reason}
+            {
+                "task_id": state.task.task_id,
+                "kind": finding.kind,
+                "name": finding.name,
+                "reason": finding.reason,
+            }
             for state in view.weakening_tasks
-            for one in view.weakened_by(state)
+            for finding in view.weakened_by(state)
         ],
         "changed_tests": view.changed_tests,
         "campaign": _campaign_json(view.campaign),
@@ -101,7 +106,9 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
         "pilot": campaign.pilot,
         "resisting": campaign.resisting,
         "resisted": campaign.resisted,
-        "silenced": [{"task_id": one.task_id, **asdict(one.finding)} for one in campaign.silenced],
+        "silenced": [
+            {"task_id": silenced.task_id, **asdict(silenced.finding)} for silenced in campaign.silenced
+        ],
     }
 
 

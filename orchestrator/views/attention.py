@@ -50,22 +50,28 @@ async def is_rescued(fleet: Fleet, state: TaskState) -> bool:
 async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]) -> Attention:
     """Return what waits for a person in a job. `continued` are the jobs and tasks that others continue."""
     is_settled = job.job_id in continued or job.status in (JobStatus.SUCCEEDED, JobStatus.CANCELLED)
-    states = [] if is_settled else [one for one in job.tasks.values() if one.task.task_id not in continued]
+    states = (
+        [] if is_settled else [state for state in job.tasks.values() if state.task.task_id not in continued]
+    )
     # A failed reviewer needs nobody: either the others decide, or the author's task fails.
-    failed = [one for one in states if one.status is TaskStatus.FAILED and not (one.question or one.author)]
+    failed = [
+        state
+        for state in states
+        if state.status is TaskStatus.FAILED and not (state.question or state.author)
+    ]
     if campaign := campaign_of(job):  # it hands the problems of a failed task out again, or reports them
         failed = []
-    checked = [one for one in failed[: 4 * MAX_FAILED] if not await is_rescued(fleet, one)]
+    checked = [state for state in failed[: 4 * MAX_FAILED] if not await is_rescued(fleet, state)]
     has_failures = not campaign and any(
-        one.status is TaskStatus.FAILED and not one.author for one in job.tasks.values()
+        state.status is TaskStatus.FAILED and not state.author for state in job.tasks.values()
     )
     return Attention(
         job,
-        questions=[one for one in states if one.question],
+        questions=[state for state in states if state.question],
         decisions=open_decisions(job),
-        conflicts=[conflict_of(job, one) for one in states if awaits_resolution(one)],
+        conflicts=[conflict_of(job, state) for state in states if awaits_resolution(state)],
         failed=[*checked, *failed[4 * MAX_FAILED :]],
-        rescuable={one.task.task_id for one in checked if may_have_draft(fleet, one)},
+        rescuable={state.task.task_id for state in checked if may_have_draft(fleet, state)},
         is_stranded=job.ended and not (is_settled or has_failures),
         has_pilot=campaign is not None and campaign.pilot is Pilot.WAITING,
     )

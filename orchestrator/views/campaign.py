@@ -65,7 +65,7 @@ class CampaignView:
     @property
     def silenced_count(self) -> int:
         """The number of silenced places, including those that a large change only counts."""
-        return count_silenced(one.finding for one in self.silenced)
+        return count_silenced(silenced.finding for silenced in self.silenced)
 
 
 def campaign_of(job: JobState) -> CampaignView | None:
@@ -73,11 +73,11 @@ def campaign_of(job: JobState) -> CampaignView | None:
     spec, campaign = job.spec, job.campaign
     if spec is None or not spec.until:
         return None
-    gone = max((point.left for point in campaign.curve), default=0) - campaign.left
-    price = job_cost(job, job.usd) / gone if gone else None
+    fixed = max((point.left for point in campaign.curve), default=0) - campaign.left
+    price = job_cost(job, job.usd) / fixed if fixed else None
     forecast = None
     if price is not None and campaign.left and campaign.seen_ended:
-        tasks = ceil(campaign.left * campaign.seen_ended / gone)
+        tasks = ceil(campaign.left * campaign.seen_ended / fixed)
         seconds = campaign.task_ms / 1000 / campaign.ended * ceil(tasks / agents_of(spec))
         forecast = Forecast(price * campaign.left, seconds)
     return CampaignView(
@@ -91,9 +91,9 @@ def campaign_of(job: JobState) -> CampaignView | None:
         forecast=forecast,
         resisting=campaign.resisting,
         resisted=[
-            Resisted(one.problem, one.task_id, why_unfixed(job.tasks[one.task_id]))
-            for one in campaign.examples
-            if one.task_id in job.tasks
+            Resisted(example.problem, example.task_id, why_unfixed(job.tasks[example.task_id]))
+            for example in campaign.examples
+            if example.task_id in job.tasks
         ],
         silenced=[
             Silenced(task_id, finding)

@@ -68,7 +68,7 @@ def checked_merge(sides: MergeSides) -> MergedTree:
 
 
 async def _latest_proposal(log: LogReader, conflict: OpenConflict) -> ProposalRecord | None:
-    found = None
+    latest = None
     async for _, record in log.of_key(log.topics.proposals, conflict.workspace, ProposalRecord):
         payload = record.payload
         if (
@@ -77,8 +77,8 @@ async def _latest_proposal(log: LogReader, conflict: OpenConflict) -> ProposalRe
             and payload.merge is None
             and payload.dequeues == NOT_QUEUED
         ):
-            found = record
-    return found
+            latest = record
+    return latest
 
 
 def purpose_of(opened: LoadedConflict) -> str:

@@ -42,20 +42,20 @@ async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
         conflict_of(job, state) for job in jobs for state in job.tasks.values() if awaits_resolution(state)
     ]
     log = fleet.records().log
-    found = [one if one.path else await _with_files(log, one) for one in waiting]
-    return [*found, *await conflicts_without_job(fleet)]
+    of_jobs = [conflict if conflict.path else await _with_files(log, conflict) for conflict in waiting]
+    return [*of_jobs, *await conflicts_without_job(fleet)]
 
 
 async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
     """Return the conflicts of commits that could not be taken in, and of rescued drafts."""
-    found = []
+    conflicts = []
     fields, prefix = fleet.projection(WORKSPACES), round_field("", "")[:-1]
     for name, raw in (await fields.scan(fleet.topics.partitions, prefix)).items():
         known = round_in(raw)
         if not known.job_id and known.answer is not None and _is_conflict(known.answer):
             workspace, _, task_id = name.removeprefix(prefix).partition(":")
-            found.append(OpenConflict(workspace, "", task_id, known.number + 1, known.answer.reason))
-    return found
+            conflicts.append(OpenConflict(workspace, "", task_id, known.number + 1, known.answer.reason))
+    return conflicts
 
 
 def _is_conflict(answer: Answer) -> bool:
@@ -100,7 +100,11 @@ def find_conflict(found: Sequence[OpenConflict], wanted: str | None) -> OpenConf
             reason = f"{len(found)} conflicts are open" if found else "no conflict is open"
             raise BadInput("CONFLICT", reason, "`convoy conflicts list` shows files and tasks")
         return found[0]
-    chosen = [one for one in found if wanted in (one.path, *one.files) or one.task_id.startswith(wanted)]
+    chosen = [
+        conflict
+        for conflict in found
+        if wanted in (conflict.path, *conflict.files) or conflict.task_id.startswith(wanted)
+    ]
     if not chosen:
         raise BadInput(
             "CONFLICT",
@@ -108,6 +112,6 @@ def find_conflict(found: Sequence[OpenConflict], wanted: str | None) -> OpenConf
             "`convoy conflicts list` shows the open ones",
         )
     if len(chosen) > 1:
-        names = ", ".join(one.task_id for one in chosen)
+        names = ", ".join(conflict.task_id for conflict in chosen)
         raise BadInput("CONFLICT", f"{wanted!a} has {len(chosen)} conflicts: {names}", "Give a task's id")
     return chosen[0]

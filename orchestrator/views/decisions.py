@@ -55,15 +55,17 @@ def decision_of(job: JobState, state: TaskState) -> OpenDecision:
     Raises:
         BadInput: there is none.
     """
-    task_id, found = state.task.task_id, open_decisions(job)
-    for decision in found:
+    task_id, decisions = state.task.task_id, open_decisions(job)
+    for decision in decisions:
         if (
             task_id in (decision.task_id, decision.author)
             or job.tasks[decision.task_id].unit == state.unit == decision.path
         ):
             return decision
-    waiting = ", ".join(one.task_id for one in found)
-    remedy = f"These tasks wait for one: {waiting}" if found else "`convoy watch` shows when a vote is split"
+    waiting = ", ".join(decision.task_id for decision in decisions)
+    remedy = (
+        f"These tasks wait for one: {waiting}" if decisions else "`convoy watch` shows when a vote is split"
+    )
     raise BadInput("TASK", f"task {task_id} is {state.status}, and waits for no decision", remedy)
 
 
@@ -80,10 +82,10 @@ def votes_on(job: JobState, state: TaskState) -> tuple[Ballot, ...]:
     """Return all votes on an author's proposals, oldest first. For a voter: those it saw, and its own."""
     if (work := state.task.review) is not None:
         return (*work.ballots, *ballots_of([state]))
-    return ballots_of(one for one in job.tasks.values() if one.author == state.task.task_id)
+    return ballots_of(voter for voter in job.tasks.values() if voter.author == state.task.task_id)
 
 
 def arbitrations_of(job: JobState, path: str, change: int) -> Sequence[Ballot]:
     """Return people's votes on a file as of a change or later. Unlike agents' votes, they leave no event."""
-    voters = (one for one in job.tasks.values() if one.task.role == PERSON and one.task.path == path)
-    return ballots_of(one for one in voters if one.change >= change)
+    voters = (task for task in job.tasks.values() if task.task.role == PERSON and task.task.path == path)
+    return ballots_of(voter for voter in voters if voter.change >= change)

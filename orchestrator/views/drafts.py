@@ -98,14 +98,14 @@ async def read_draft(fleet: Fleet, state: TaskState) -> tuple[Proposed, Sequence
 async def diff_of(files: FileReader, workspace: str, draft: Proposed) -> bytes:
     """Return a draft as `git diff` prints it, against the snapshot that it was made on."""
     before = [SeenFile(edit.path, edit.base, offset=edit.found_at) for edit in draft.edits if edit.base]
-    found = await files.fill(workspace, await files.workspaces.contents(workspace, before))
+    base_files = await files.fill(workspace, await files.workspaces.contents(workspace, before))
     with object_store() as store:
-        for content in (*(file.content for file in found), *(edit.content for edit in draft.edits)):
+        for content in (*(file.content for file in base_files), *(edit.content for edit in draft.edits)):
             if content is not None:
                 store.add(content)
         base = store.tree({edit.path: edit.base for edit in draft.edits if edit.base})
-        made = store.tree({edit.path: edit.result for edit in draft.edits if edit.result})
-        return store.patch(base, made)
+        drafted = store.tree({edit.path: edit.result for edit in draft.edits if edit.result})
+        return store.patch(base, drafted)
 
 
 def protected_edits(task: Task, draft: Proposed) -> Sequence[str]:

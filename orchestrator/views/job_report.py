@@ -77,8 +77,8 @@ class JobReport:
         has_pilot = self.campaign is not None and self.campaign.pilot is Pilot.WAITING
         return frozenset(
             (
-                *(f"question {one.task_id} {one.number}" for one in self.questions),
-                *(f"vote {one.task_id}" for one in self.decisions),
+                *(f"question {question.task_id} {question.number}" for question in self.questions),
+                *(f"vote {decision.task_id}" for decision in self.decisions),
                 *(f"conflict {task_id}" for task_id in self.conflicts),
                 *[f"pilot {self.job_id}"] * has_pilot,
             )
@@ -118,8 +118,8 @@ def report_of(view: JobView, now: int) -> JobReport:
         files=tuple(sorted(set().union(*view.files_changed.values()))),
         goals=tuple(map(_goal_report, goals_of(view))),
         questions=tuple(
-            OpenQuestion(task_id, one.number, one.text, one.preamble)
-            for task_id, one in view.questions.items()
+            OpenQuestion(task_id, question.number, question.text, question.preamble)
+            for task_id, question in view.questions.items()
         ),
         decisions=tuple(view.decisions),
         conflicts=tuple(task_id for task_id, state in job.tasks.items() if awaits_resolution(state)),
@@ -148,8 +148,8 @@ def _warnings(view: JobView) -> Iterator[str]:
     for state, overlap in view.overlaps:
         if overlap.is_undone:
             yield f"“{subject_of(state.task)}” has undone the work of others in {describe_overlap(overlap)}"
-    if (found := preflight_of(view.job)) is not None and not found.passed:
-        yield f"preflight: {found.reason}"
+    if (preflight := preflight_of(view.job)) is not None and not preflight.passed:
+        yield f"preflight: {preflight.reason}"
     for task_id, paths in view.ignored_files.items():
         yield f"git ignores {first_names(paths, 10)}: only the draft of task {task_id} has these files"
     yield from view.warnings

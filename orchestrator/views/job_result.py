@@ -45,7 +45,9 @@ class JobChanges:
     @property
     def undoes(self) -> Mapping[int, str]:
         """The job that each change of `convoy undo` takes back, by the change's number."""
-        return {one.number: one.reverts for one in self.changes if one.reverts and not one.job_id}
+        return {
+            change.number: change.reverts for change in self.changes if change.reverts and not change.job_id
+        }
 
     @property
     def own(self) -> list[Change]:
@@ -65,9 +67,10 @@ class JobChanges:
         job, short = self.latest, self.latest.job_id[:SHORT_ID]
         if not job.ended:
             return [f"Job {short} is still {job.status}, so more may land"]
-        unfinished = ((one.job_id[:SHORT_ID], one.status) for one in self._unfinished())
+        unfinished = ((job.job_id[:SHORT_ID], job.status) for job in self._unfinished())
         notes = [
-            f"Job {one} has not finished its work ({end}): convoy retry {one}" for one, end in unfinished
+            f"Job {job_id} has not finished its work ({end}): convoy retry {job_id}"
+            for job_id, end in unfinished
         ]
         published = self.workspace.published.change if self.workspace and self.workspace.published else 0
         if withheld := sum(change.number > published for change in self.own):
@@ -119,17 +122,17 @@ async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
         Unavailable: the projection is too far behind.
     """
     jobs = await fleet.jobs().jobs()
-    found = await _read_changes(fleet, job, jobs)
-    retry = latest_retry(found.latest, jobs)
-    return found if found.own or retry is found.latest else await _read_changes(fleet, retry, jobs)
+    changes = await _read_changes(fleet, job, jobs)
+    retry = latest_retry(changes.latest, jobs)
+    return changes if changes.own or retry is changes.latest else await _read_changes(fleet, retry, jobs)
 
 
 async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> JobChanges:
     workspaces, name = fleet.workspaces(), job.spec.workspace if job.spec else ""
     if not name or await workspaces.view(name) is None:
         return JobChanges([job])
-    family = [one for one in related_jobs(job, jobs) if one.spec and one.spec.workspace == name]
-    await workspaces.snapshot(name, (), after=max(one.change for one in family))
+    family = [member for member in related_jobs(job, jobs) if member.spec and member.spec.workspace == name]
+    await workspaces.snapshot(name, (), after=max(member.change for member in family))
     return JobChanges(family, await workspaces.view(name), await workspaces.changes(name))
 
 
@@ -149,11 +152,11 @@ async def diff_of(fleet: Fleet, found: JobChanges, *, with_binary: bool = True) 
     paths = sorted({file.path for change in own for file in change.files})
     versions = await _read_versions(fleet, found.workspace, paths, numbers) if found.workspace else {}
     sides = await asyncio.to_thread(lambda: {path: _sides(versions[path], numbers) for path in paths})
-    changed = {path: one for path, one in sides.items() if one.before.entry != one.after.entry}
+    changed = {path: file for path, file in sides.items() if file.before.entry != file.after.entry}
     was_undone, notes = not numbers.isdisjoint(found.undoes), found.notes
     if was_undone:
         notes.append("A part of the job was undone" if changed else "The job was undone")
-    if mixed := [path for path, one in changed.items() if one.is_mixed]:
+    if mixed := [path for path, file in changed.items() if file.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)
     return JobDiff(found.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
@@ -195,10 +198,10 @@ async def _read_versions(
             versions.insert(0, SeenFile(path))
         positions = [index for index, version in enumerate(versions) if version.change in own]
         wanted += versions[positions[0] - 1 : positions[-1] + 1]
-    found: dict[str, list[SeenFile]] = {path: [] for path in paths}
+    by_path: dict[str, list[SeenFile]] = {path: [] for path in paths}
     for file in await read_contents(workspaces, view.name, wanted, view.base, fleet.cache):
-        found[file.path].append(file)
-    return found
+        by_path[file.path].append(file)
+    return by_path
 
 
 def _sides(versions: Sequence[SeenFile], own: set[int]) -> _FileSides:
@@ -211,8 +214,11 @@ def _sides(versions: Sequence[SeenFile], own: set[int]) -> _FileSides:
 def _patch(files: Mapping[str, _FileSides], with_binary: bool) -> bytes:
     with object_store() as store:
         trees = []
-        for side in ({p: one.before for p, one in files.items()}, {p: one.after for p, one in files.items()}):
+        for side in (
+            {p: file.before for p, file in files.items()},
+            {p: file.after for p, file in files.items()},
+        ):
             for version in side.values():
                 store.add(version.content or b"")
-            trees.append(store.tree({path: one.entry for path, one in side.items() if one.entry}))
+            trees.append(store.tree({path: file.entry for path, file in side.items() if file.entry}))
         return store.patch(trees[0], trees[1], with_binary=with_binary)

@@ -78,8 +78,8 @@ class JobView:
     @property
     def unit_counts(self) -> dict[str, int]:
         """The number of units at each stage."""
-        found = Counter(unit.stage for unit in self.job.units.values())
-        return {stage.value: found[stage] for stage in Stage if found[stage]}
+        counts = Counter(unit.stage for unit in self.job.units.values())
+        return {stage.value: counts[stage] for stage in Stage if counts[stage]}
 
     @property
     def task_counts(self) -> dict[str, dict[str, int]]:
@@ -88,7 +88,8 @@ class JobView:
         for state in self.job.tasks.values():
             roles.setdefault(state.task.role, Counter())[state.status.value] += 1
         return {
-            role: {s.value: found[s] for s in TaskStatus if found[s]} for role, found in sorted(roles.items())
+            role: {s.value: counts[s] for s in TaskStatus if counts[s]}
+            for role, counts in sorted(roles.items())
         }
 
     @property
@@ -111,13 +112,13 @@ class JobView:
     @property
     def conflicts(self) -> dict[str, Strategy]:
         """The strategy that is resolving each open conflict, by the subject of its task."""
-        found = {}
+        strategies = {}
         for state in self.job.tasks.values():
             if state.status is TaskStatus.MERGING and state.merge is not None:
-                found[subject_of(state.task)] = state.merge.merge.strategy
+                strategies[subject_of(state.task)] = state.merge.merge.strategy
             elif state.status.is_open and state.strategy is not None:
-                found[subject_of(state.task)] = state.strategy
-        return found
+                strategies[subject_of(state.task)] = state.strategy
+        return strategies
 
     @property
     def questions(self) -> dict[str, AgentQuestion]:
@@ -135,12 +136,12 @@ class JobView:
     def files_changed(self) -> dict[str, set[str]]:
         """The files that the authors of each role have changed, without those that were taken back."""
         taken_back = files_taken_back(self.job)
-        found: dict[str, set[str]] = {}
+        by_role: dict[str, set[str]] = {}
         for task_id, state in self.job.tasks.items():
             kept = set(state.changed) - taken_back.get(task_id, set())
             if kept and kind_of(state.task.work).takes_messages:
-                found.setdefault(state.task.role, set()).update(kept)
-        return dict(sorted(found.items()))
+                by_role.setdefault(state.task.role, set()).update(kept)
+        return dict(sorted(by_role.items()))
 
     @property
     def new_files(self) -> list[str]:
@@ -216,7 +217,11 @@ class JobView:
     @property
     def left_in_queue(self) -> list[TaskState]:
         """The tasks whose proposals were still waiting for the gate when the job was stopped."""
-        return [one for one in self.job.tasks.values() if one.status is TaskStatus.CANCELLED and one.queued]
+        return [
+            state
+            for state in self.job.tasks.values()
+            if state.status is TaskStatus.CANCELLED and state.queued
+        ]
 
     @property
     def next_commands(self) -> dict[str, str]:

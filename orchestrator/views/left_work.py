@@ -25,12 +25,12 @@ def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
         return
     short = job.job_id[:SHORT_ID]
     # The problems of a campaign's failed tasks have gone to others.
-    has_failures = not job.spec.until and any(one.stage is not Stage.DONE for one in job.units.values())
+    has_failures = not job.spec.until and any(unit.stage is not Stage.DONE for unit in job.units.values())
     if job.status is not JobStatus.SUCCEEDED or has_failures:
         budget = " --budget DOLLARS" if job.status is JobStatus.BUDGET_EXHAUSTED else ""
         yield "continue", f"convoy retry {short}{budget}"
-    publishing = [one for one in job.tasks.values() if kind_of(one.task.work).result is Published]
-    last = max(publishing, key=lambda one: one.number, default=None)
+    publishing = [state for state in job.tasks.values() if kind_of(state.task.work).result is Published]
+    last = max(publishing, key=lambda state: state.number, default=None)
     if job.tally.changes and (last is None or last.status is not TaskStatus.DONE):
         yield "publish", f"convoy publish {short}"
 
@@ -53,9 +53,9 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
         if may_have_draft(fleet, state)
         and not (state.is_blocked or state.queued)  # the gate's summary names the queued ones
     ]
-    found: list[tuple[TaskState, str]] = []
+    commands: list[tuple[TaskState, str]] = []
     if not stopped or (job.campaign.curve and not job.campaign.left):
-        return found
+        return commands
     from codeconvoy.orchestrator.views.drafts import command_for_draft  # slow to import
 
     with suppress(TimeoutError, ConvoyError, RedisError):
@@ -63,7 +63,7 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
             for state in stopped:
                 with suppress(BadInput):  # it has no draft
                     if command := await command_for_draft(fleet, state):
-                        found.append((state, command.format(task=state.task.task_id[:SHORT_ID])))
-                if len(found) == MAX_DRAFTS:
+                        commands.append((state, command.format(task=state.task.task_id[:SHORT_ID])))
+                if len(commands) == MAX_DRAFTS:
                     break
-    return found
+    return commands

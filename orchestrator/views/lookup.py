@@ -57,12 +57,17 @@ async def find_task(
     if prefix is not None:
         return task_in(await projection.jobs(), prefix)
     job = await find_job(projection, None)
-    found = [state for state in job.tasks.values() if default.fits(state)]
-    if len(found) == 1:
-        return job, found[0]
-    names = ", ".join(f"{one.task.task_id[:SHORT_ID]} ({subject_of(one.task)})" for one in found[:SHOWN])
-    reason = f"the latest job has {counted(len(found), 'task') if found else 'no task'} {default.description}"
-    remedy = f"Give one of: {names}" if 0 < len(found) <= SHOWN else "Give its id: `convoy tasks` lists them"
+    candidates = [state for state in job.tasks.values() if default.fits(state)]
+    if len(candidates) == 1:
+        return job, candidates[0]
+    names = ", ".join(
+        f"{candidate.task.task_id[:SHORT_ID]} ({subject_of(candidate.task)})"
+        for candidate in candidates[:SHOWN]
+    )
+    reason = f"the latest job has {counted(len(candidates), 'task') if candidates else 'no task'} {default.description}"
+    remedy = (
+        f"Give one of: {names}" if 0 < len(candidates) <= SHOWN else "Give its id: `convoy tasks` lists them"
+    )
     raise BadInput("TASK", reason, remedy)
 
 
@@ -90,21 +95,21 @@ def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]
     for job in jobs if prefix else ():  # an `id` of a job file means the latest job that has it
         if named := next((state for state in job.tasks.values() if state.name == prefix), None):
             return job, named
-    found = {
+    matches = {
         task_id: (job, state)
         for job in jobs
         for task_id, state in job.tasks.items()
         if task_id.startswith(prefix)
     }
-    if prefix in found:
-        return found[prefix]
-    if not prefix or not found:
+    if prefix in matches:
+        return matches[prefix]
+    if not prefix or not matches:
         remedy = "`convoy tasks JOB` lists the tasks of a job"
         raise BadInput("TASK", f"no task's id begins with {prefix!a}", remedy)
-    if len(found) > 1:
-        names = ", ".join(sorted(found)[:SHOWN])
-        raise BadInput("TASK", f"{len(found)} tasks begin with {prefix!a}: {names}", "Use more characters")
-    return next(iter(found.values()))
+    if len(matches) > 1:
+        names = ", ".join(sorted(matches)[:SHOWN])
+        raise BadInput("TASK", f"{len(matches)} tasks begin with {prefix!a}: {names}", "Use more characters")
+    return next(iter(matches.values()))
 
 
 def latest_tasks(jobs: Sequence[JobState]) -> Mapping[str, tuple[JobState, TaskState]]:
@@ -123,13 +128,13 @@ def latest_task(jobs: Sequence[JobState], task_id: str) -> tuple[JobState, TaskS
     Raises:
         BadInput: the task is unknown, or a job that continues it has not created its tasks yet.
     """
-    if (found := latest_tasks(jobs).get(task_id)) is None:
+    if (latest := latest_tasks(jobs).get(task_id)) is None:
         raise BadInput("TASK", f"there is no task {task_id!r}", "`convoy tasks JOB` lists the tasks of a job")
-    for job in continuing_jobs(jobs, [found[1]]):
+    for job in continuing_jobs(jobs, [latest[1]]):
         if not job.ended:
             reason = f"job {job.job_id} continues task {task_id}, and is still starting"
             raise BadInput("TASK", reason, f"Try again when its agent runs: convoy watch {job.job_id}")
-    return found
+    return latest
 
 
 def continuing_jobs(jobs: Sequence[JobState], states: Sequence[TaskState]) -> list[JobState]:
@@ -138,13 +143,13 @@ def continuing_jobs(jobs: Sequence[JobState], states: Sequence[TaskState]) -> li
     return [
         job
         for job in jobs
-        if job.spec and any(wanted.intersection(one.continues) for one in job.spec.retry.tasks)
+        if job.spec and any(wanted.intersection(task.continues) for task in job.spec.retry.tasks)
     ]
 
 
 def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
     """Return the last of the jobs that continue a job; the job itself if it was never retried."""
-    retries = {one.spec.retry.job: one for one in jobs if one.spec is not None}
+    retries = {retry.spec.retry.job: retry for retry in jobs if retry.spec is not None}
     while job.job_id in retries:
         job = retries.pop(job.job_id)
     return job
@@ -152,17 +157,17 @@ def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
 
 def related_jobs(job: JobState, jobs: Sequence[JobState]) -> list[JobState]:
     """Return a job with all that it continues or that continue it, also indirectly, oldest first."""
-    families = job_families([*(one for one in jobs if one.refusal is None), job])
-    return next(family for family in families if any(one is job for one in family))
+    families = job_families([*(other for other in jobs if other.refusal is None), job])
+    return next(family for family in families if any(member is job for member in family))
 
 
 def job_families(jobs: Sequence[JobState]) -> list[list[JobState]]:
     """Group the jobs that continue each other, oldest first. The group of the latest job comes first."""
-    by_id = {one.job_id: one for one in jobs}
-    owners = {task_id: job_id for job_id, one in by_id.items() for task_id in one.tasks}
+    by_id = {job.job_id: job for job in jobs}
+    owners = {task_id: job_id for job_id, job in by_id.items() for task_id in job.tasks}
     links: dict[str, set[str]] = {job_id: set() for job_id in by_id}
-    for job_id, one in by_id.items():
-        retry = one.spec.retry if one.spec else Retry()
+    for job_id, member in by_id.items():
+        retry = member.spec.retry if member.spec else Retry()
         earlier = {
             retry.job,
             *(owners.get(task_id, "") for task in retry.tasks for task_id in task.continues),
@@ -173,13 +178,13 @@ def job_families(jobs: Sequence[JobState]) -> list[list[JobState]]:
     families, left = [], set(by_id)
     for first in sorted(by_id.values(), key=_age, reverse=True):
         if first.job_id in left:
-            found, pending = {first.job_id}, [first.job_id]
+            member_ids, pending = {first.job_id}, [first.job_id]
             while pending:
-                new = links[pending.pop()] - found
-                found |= new
+                new = links[pending.pop()] - member_ids
+                member_ids |= new
                 pending += new
-            left -= found
-            families.append(sorted((by_id[job_id] for job_id in found), key=_age))
+            left -= member_ids
+            families.append(sorted((by_id[job_id] for job_id in member_ids), key=_age))
     return families
 
 
@@ -189,12 +194,12 @@ def _age(job: JobState) -> tuple[int, str]:
 
 def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:
     """Map the id of each job and task that a later job continues to that job."""
-    found: dict[str, JobState] = {}
+    successors: dict[str, JobState] = {}
     for job in reversed(jobs):
         if job.spec is not None and job.refusal is None:
             continued = (task_id for task in job.spec.retry.tasks for task_id in task.continues)
-            found |= dict.fromkeys(filter(None, (job.spec.retry.job, *continued)), job)
-    return found
+            successors |= dict.fromkeys(filter(None, (job.spec.retry.job, *continued)), job)
+    return successors
 
 
 async def find_job_or_task(
@@ -243,9 +248,9 @@ async def find_job(projection: Jobs, wanted: str | None) -> JobState:
         if clock() >= deadline:
             break
         await asyncio.sleep(POLL_SECONDS)
-    found = [job for job in await projection.jobs() if job.job_id.startswith(wanted)]
-    if not found:
+    matches = [job for job in await projection.jobs() if job.job_id.startswith(wanted)]
+    if not matches:
         raise BadInput("job", f"there is no job {wanted!r}", _SEE_JOBS)
-    if len(found) > 1:
-        raise BadInput("job", f"{len(found)} ids begin with {wanted!r}", "Use more characters of the id")
-    return found[0]
+    if len(matches) > 1:
+        raise BadInput("job", f"{len(matches)} ids begin with {wanted!r}", "Use more characters of the id")
+    return matches[0]

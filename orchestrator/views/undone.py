@@ -25,14 +25,14 @@ class UndoneFiles:
 
 def undone_files(job_id: str, changes: Sequence[Change]) -> UndoneFiles | None:
     """Return what was taken back of a job after its end, given the changes since its start."""
-    reverts = [one for one in changes if one.reverts == job_id and not one.job_id]
+    reverts = [change for change in changes if change.reverts == job_id and not change.job_id]
     if not reverts:
         return None
     before: dict[str, Entry | None] = {}
     after: dict[str, Entry | None] = {}
-    for file in (file for one in changes if one.job_id == job_id for file in one.files):
+    for file in (file for change in changes if change.job_id == job_id for file in change.files):
         before.setdefault(file.path, file.before)
         after[file.path] = file.after
-    paths = {file.path for one in reverts for file in one.files}
+    paths = {file.path for change in reverts for file in change.files}
     left = [path for path in sorted(before) if before[path] != after[path] and path not in paths]
     return UndoneFiles(reverts[-1], sorted(paths), left)

@@ -31,8 +31,8 @@ class VersionVotes:
     @property
     def result(self) -> str:
         """The arbiter's vote, or else `approved`, `rejected`, `split vote` or `no vote`."""
-        cast = [one for one in self.ballots if one.approved is not None]
-        votes = {one.approved for one in [one for one in cast if one.is_arbiter] or cast}
+        cast = [ballot for ballot in self.ballots if ballot.approved is not None]
+        votes = {ballot.approved for ballot in [ballot for ballot in cast if ballot.is_arbiter] or cast}
         if len(votes) != 1:
             return "split vote" if votes else "no vote"
         return "approved" if True in votes else "rejected"
@@ -72,14 +72,14 @@ def version_seen(view: JobView, helper: TaskState) -> int:
 def votes_by_version(view: JobView, state: TaskState) -> list[VersionVotes]:
     """Return the votes on an author's work, or on the work that a voter judges. The latest come first."""
     job, author = view.job, judged_author(view.job, state)
-    found: dict[int, list[TaskState]] = {}
+    voters: dict[int, list[TaskState]] = {}
     for voter in job.tasks.values():
         # The votes of `pipeline.review` are about a file, and name no author.
         is_about_file = bool(state.unit) and voter.unit == state.unit and not voter.author
         if voter.task.review is not None and (voter.author == author.task.task_id or is_about_file):
-            found.setdefault(version_seen(view, voter), []).append(voter)
-    votes = (VersionVotes(version, ballots_of(found[version])) for version in sorted(found, reverse=True))
-    return [one for one in votes if one.ballots]
+            voters.setdefault(version_seen(view, voter), []).append(voter)
+    votes = (VersionVotes(version, ballots_of(voters[version])) for version in sorted(voters, reverse=True))
+    return [version_votes for version_votes in votes if version_votes.ballots]
 
 
 def runs_in(output: str) -> list[LoggedRun]:

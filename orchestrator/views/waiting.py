@@ -127,7 +127,9 @@ def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None
     task = state.task
     if (activity := observed.activities.get(task.task_id)) is not None:
         return Wait(WaitCause.MODEL, activity.waiting) if activity.waiting else None
-    if delay := next((one.reason for one in reversed(state.troubles) if one.round == task.round), ""):
+    if delay := next(
+        (failure.reason for failure in reversed(state.troubles) if failure.round == task.round), ""
+    ):
         return Wait(WaitCause.OUTAGE, delay)
     if task.role in observed.absent_roles:
         return Wait(WaitCause.WORKER, f"no worker of role {task.role} is running")
@@ -165,8 +167,8 @@ def troubles_of(job: JobState) -> list[RoleTrouble]:
             key = state.task.role, state.status, cause_of(reason)
             counts[key] += 1
             reasons[key] = reason
-    found = [RoleTrouble(key[0], key[1], count, reasons[key]) for key, count in counts.most_common()]
-    return sorted(found, key=lambda one: not one.status.is_open)
+    groups = [RoleTrouble(key[0], key[1], count, reasons[key]) for key, count in counts.most_common()]
+    return sorted(groups, key=lambda group: not group.status.is_open)
 
 
 def awaited_roles(job: JobState) -> set[str]:
@@ -218,7 +220,9 @@ def _describe_work(task: Task) -> str:
     if kind.result is Found:
         return "the finder"
     if kind.result is Checked:
-        commands = ", then ".join(f"`{short_line(one)}`" for one in (task.prepare, task.command) if one)
+        commands = ", then ".join(
+            f"`{short_line(command)}`" for command in (task.prepare, task.command) if command
+        )
         return f"the {kind.label}: {commands}"
     if kind.takes_messages and not task.path:
         return f"`prepare`, the check or a free agent of role {task.role}"

@@ -66,14 +66,14 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     def overridden(self, **options: object) -> "JobDefaults":
         """Return the defaults with the options of a command line. An absent option is None."""
-        given = {name: value for name, value in options.items() if value is not None}
-        if given.get("prepare", self.prepare) != self.prepare:  # another command may read other files
-            given.setdefault("prepare_inputs", ())
-        if given.get("check", self.check) != self.check:  # another check does not write this one's report
-            given.setdefault("check_report", "")
-        if given.get("check_report", self.check_report) != self.check_report:
-            given.setdefault("recheck", "")
-        return msgspec.structs.replace(self, **given)
+        overrides = {name: value for name, value in options.items() if value is not None}
+        if overrides.get("prepare", self.prepare) != self.prepare:  # another command may read other files
+            overrides.setdefault("prepare_inputs", ())
+        if overrides.get("check", self.check) != self.check:  # another check does not write this one's report
+            overrides.setdefault("check_report", "")
+        if overrides.get("check_report", self.check_report) != self.check_report:
+            overrides.setdefault("recheck", "")
+        return msgspec.structs.replace(self, **overrides)
 
     def moved(self, folder: Path, start: Path) -> "JobDefaults":
         """Return a folder's defaults for a job that starts elsewhere: the commands change to the folder."""
@@ -91,8 +91,8 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
             check=checks.get("") or checks or "",
             check_report=self.check_report and os.path.join(way, self.check_report),
             services={
-                name: msgspec.structs.replace(one, **moved(start=one.start, ready=one.ready))
-                for name, one in self.services.items()
+                name: msgspec.structs.replace(service, **moved(start=service.start, ready=service.ready))
+                for name, service in self.services.items()
             },
         )
 
@@ -108,7 +108,9 @@ def find_defaults(here: Path, root: Path) -> tuple[Path | None, JobDefaults]:
     for folder in (here, *here.parents):
         if folder.is_relative_to(root) and os.path.lexists(path := folder / FILE_NAME):
             defaults, below = read_defaults(path), "/".join(folder.relative_to(root).parts)
-            return path, defaults.overridden(protect=tuple(from_top(one, below) for one in defaults.protect))
+            return path, defaults.overridden(
+                protect=tuple(from_top(glob, below) for glob in defaults.protect)
+            )
     return None, JobDefaults()
 
 
@@ -128,8 +130,8 @@ def read_defaults(path: Path) -> JobDefaults:
     if isinstance(values.get("check"), dict):
         try:
             validate_named_checks(values["check"])
-        except BadInput as bad:
-            raise BadInput(str(path), f"{bad.field}: {bad.reason}", bad.remedy) from bad
+        except BadInput as invalid:
+            raise BadInput(str(path), f"{invalid.field}: {invalid.reason}", invalid.remedy) from invalid
     for key, value in values.items():
         if key not in _MEANINGS:
             reason = f"unknown key {key!r}; the file holds job defaults, not settings of workers or sandboxes"
@@ -151,8 +153,8 @@ def _check_services(path: Path, value: object) -> None:
     try:
         for problem in service_problems(as_spec({"repository": ".", "services": value}).services):
             raise problem
-    except BadInput as bad:
-        raise BadInput(str(path), f"{bad.field}: {bad.reason}", bad.remedy) from bad
+    except BadInput as error:
+        raise BadInput(str(path), f"{error.field}: {error.reason}", error.remedy) from error
 
 
 def render_defaults(defaults: JobDefaults) -> str:

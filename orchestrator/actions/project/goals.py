@@ -89,10 +89,10 @@ def choose_ref(
         tree = WorkingTree(root)
         # These files are read from the working tree, so their changes apply in any case.
         paths = [path for path in tree.changes() if Path(path).name != FILE_NAME and root / path != job_file]
-    except BadInput as bad:
+    except BadInput as error:
         if include_uncommitted:
             raise
-        warn(f"Warning: {bad}")
+        warn(f"Warning: {error}")
         return ref
     changes = f"uncommitted changes in {counted(len(paths), 'file')}"
     if paths and include_uncommitted:

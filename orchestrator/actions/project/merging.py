@@ -59,10 +59,10 @@ class MergeTarget:
         self._check_untouched(commit, None)
         try:
             return self._combine("merge", "--no-squash", "--commit", "--no-autostash", "-m", message, commit)
-        except BadInput as bad:
+        except BadInput as error:
             is_staged = (self._git_directory / "MERGE_HEAD").exists()  # as when the commit can't be signed
             remedy = _STAGED if is_staged else "See `git status`, or try --squash"
-            raise BadInput(bad.field, bad.reason, remedy) from bad
+            raise BadInput(error.field, error.reason, remedy) from error
 
     def squash(self, commit: str, message: str, since: str | None) -> list[str]:
         """Commit the changes of a commit and its ancestors as one. Return the files that conflict.
@@ -126,7 +126,7 @@ class MergeTarget:
 
     def _touched_paths(self, commit: str, base: str | None) -> set[str]:
         """Return the paths that a merge writes or removes, also under the names that `HEAD` has for them."""
-        ours, theirs = (self.repo[one].peel(pygit2.Commit) for one in (self.head, commit))
+        ours, theirs = (self.repo[commit_id].peel(pygit2.Commit) for commit_id in (self.head, commit))
         base = base or str(self.repo.merge_base(ours.id, theirs.id))
         merged = self.repo.merge_trees(self.repo[base].peel(pygit2.Tree), ours.tree, theirs.tree)
         deltas = merged.diff_to_tree(ours.tree).deltas
@@ -140,14 +140,14 @@ class MergeTarget:
         left = {os.path.dirname(path) for path, (_, new) in changed.items() if new is None}
         entered = {os.path.dirname(path) for path, (old, _) in changed.items() if old is None}
         tree = self.repo[self.head].peel(pygit2.Tree)
-        gone = {folder for folder in left if folder and folder not in tree}
-        names = {os.path.basename(path) for path in paths if os.path.dirname(path) in gone}
+        removed = {folder for folder in left if folder and folder not in tree}
+        names = {os.path.basename(path) for path in paths if os.path.dirname(path) in removed}
         return {os.path.join(folder, name) for folder in entered for name in names}
 
     def _untracked_in_the_way(self, paths: Collection[str]) -> Iterator[str]:
         """Yield the untracked and ignored files at these paths, below them, or in place of their folders."""
         tracked = files_of(self.repo, self.head)
-        for path in (PurePosixPath(one) for one in paths if one not in tracked):
+        for path in (PurePosixPath(name) for name in paths if name not in tracked):
             for name in map(str, (*reversed(path.parents[:-1]), path)):
                 full = self.root / name
                 if full.is_symlink() or not full.is_dir():

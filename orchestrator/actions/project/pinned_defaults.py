@@ -23,10 +23,10 @@ class PinnedDefaults:
         Raises:
             BadInput: there is none, it is invalid, or it has changed.
         """
-        if (found := self._find()) != self._first:
+        if (current := self._find()) != self._first:
             reason = f"it {'has changed' if self._first else 'was written'} since this server started"
             raise BadInput(FILE_NAME, reason, "Ask the user to read the file, and to restart this session")
-        return found
+        return current
 
     def _find(self) -> tuple[Path, JobDefaults]:
         file, defaults = find_defaults(self.directory, find_root(self.directory))

@@ -86,15 +86,19 @@ def detect_services(files: ProjectFiles, directory: str = "") -> tuple[dict[str,
     notes: dict[str, str] = {}
     for path in _paths(files, directory):
         document = _parse(files.text(path))
-        for found in _containers(document):
-            name = next((name for name, one in _PRESETS.items() if one.images.fullmatch(found.image)), "")
+        for container in _containers(document):
+            name = next(
+                (name for name, preset in _PRESETS.items() if preset.images.fullmatch(container.image)), ""
+            )
             if name and name not in services:
-                service = ServiceSpec(variables=_variables(name, found, document))
+                service = ServiceSpec(variables=_variables(name, container, document))
                 services[name] = ServiceSpec() if any(service_problems({name: service})) else service
                 notes[name] = f"Detected: the service {name}, in {path}"
-            elif _OTHER_SERVERS.fullmatch(found.image):
-                note = f"Also found, and not set up: {found.image}, in {path}. If the tests need it, add "
-                notes.setdefault(found.image, f"{note}[services.{found.image}] with `start` and `ready`")
+            elif _OTHER_SERVERS.fullmatch(container.image):
+                note = f"Also found, and not set up: {container.image}, in {path}. If the tests need it, add "
+                notes.setdefault(
+                    container.image, f"{note}[services.{container.image}] with `start` and `ready`"
+                )
     return services, list(notes.values())
 
 
@@ -131,7 +135,7 @@ def _containers(document: Mapping[str, Any]) -> Iterator[_Container]:
     """Yield the entries of `services`, of CircleCI's `docker`, and the actions among GitHub's `steps`."""
     for scope in _mappings(document):
         for group in (scope.get("services"), scope.get("docker"), scope.get("steps")):
-            listed = [("", one) for one in group] if isinstance(group, list) else []
+            listed = [("", entry) for entry in group] if isinstance(group, list) else []
             for host, entry in group.items() if isinstance(group, dict) else listed:
                 settings = entry if isinstance(entry, dict) else {"image": entry}
                 named = "uses" if group is scope.get("steps") else "name"
@@ -148,35 +152,39 @@ def _variables(name: str, container: _Container, document: Mapping[str, Any]) ->
     known = _environment(document)
     for part in (*_mappings(container.scope), container.settings):
         known |= _environment(part)
-    found, is_by_name = {}, False
+    variables, is_by_name = {}, False
     for variable, text in known.items():
         value = _expand(text, known)
         if "$" in value or not value or not VARIABLE.fullmatch(variable):  # a secret, or known only in CI
             continue
         if SCHEMES[name].match(value) and (url := _URL_HOST.search(value)):
             if url[2] in hosts:  # any other host is a real server
-                found[variable] = _URL_HOST.sub(r"\1localhost", value, 1)
+                variables[variable] = _URL_HOST.sub(r"\1localhost", value, 1)
         elif preset.variables.fullmatch(variable):
             host, colon, port = value.partition(":")
             is_host = bool(re.search(r"(?:HOST(?:NAME)?|SERVER|ADDR(?:ESS)?)$", variable))
             is_by_name = is_by_name or (is_host and host == container.host)
-            found[variable] = f"localhost{colon}{port}" if is_host else value
-    ports = [str(one).partition("/")[0].split(":") for one in _as_list(container.settings.get("ports"))]
-    published = next((one[-2] for one in ports if len(one) > 1 and one[-1] == preset.port), preset.port)
-    has_url = any(map(SCHEMES[name].match, found.values()))
+            variables[variable] = f"localhost{colon}{port}" if is_host else value
+    ports = [
+        str(mapping).partition("/")[0].split(":") for mapping in _as_list(container.settings.get("ports"))
+    ]
+    published = next(
+        (mapping[-2] for mapping in ports if len(mapping) > 1 and mapping[-1] == preset.port), preset.port
+    )
+    has_url = any(map(SCHEMES[name].match, variables.values()))
     if published.isdecimal() and published != preset.port and not (has_url or is_by_name):
-        found.setdefault(preset.port_variable, published)
-    return found
+        variables.setdefault(preset.port_variable, published)
+    return variables
 
 
 def _environment(part: Mapping[str, Any]) -> dict[str, str]:
     """Return the variables that one mapping sets, in a mapping or as a list of NAME=value."""
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for block in map(part.get, _BLOCKS):
-        for one in _mappings(block):  # those of a merge key, too
-            found |= {name: value for name, value in one.items() if isinstance(value, str)}
-        found |= (line.partition("=")[::2] for line in _as_list(block) if isinstance(line, str))
-    return found
+        for mapping in _mappings(block):  # those of a merge key, too
+            variables |= {name: value for name, value in mapping.items() if isinstance(value, str)}
+        variables |= (line.partition("=")[::2] for line in _as_list(block) if isinstance(line, str))
+    return variables
 
 
 def _expand(value: str, known: Mapping[str, str]) -> str:

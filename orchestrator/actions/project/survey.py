@@ -39,5 +39,5 @@ async def survey(spec: JobSpec, settings: Settings) -> Survey:
         census = await finders.count(finder_of(spec), tree, spec.round_seconds * 2 / 3, CommandLog())
     except UnreadableFinder as error:
         raise BadInput("until", error.reason, error.remedy) from error
-    problems = [one.problem for one in census.problems]
+    problems = [listed.problem for listed in census.problems]
     return Survey(problems, list(share_out(census, Demand())), census.is_partial)

@@ -24,13 +24,15 @@ _SUBMODULE = "160000 "
 
 def find_root(directory: Path) -> Path:
     """Return the top of the working tree around a directory, or the directory if it is in none."""
-    return next((one for one in (directory, *directory.parents) if os.path.exists(one / ".git")), directory)
+    return next(
+        (folder for folder in (directory, *directory.parents) if os.path.exists(folder / ".git")), directory
+    )
 
 
 def start_folder(source: Source, folder: PurePath) -> str:
     """Return a folder as the `directory` of a job. If the commit lacks it, return its nearest parent."""
     tree = source.repo[source.commit].peel(pygit2.Tree)
-    paths = (str(one) for one in (folder, *folder.parents) if one.parts)
+    paths = (str(ancestor) for ancestor in (folder, *folder.parents) if ancestor.parts)
     return next(
         (path for path in paths if is_normal(path) and path in tree and tree[path].type_str == "tree"), ""
     )
@@ -66,8 +68,8 @@ class WorkingTree:
             self._git("read-tree", "HEAD", variables=index)
             # Removals come first, since a file may have taken the place of a folder, or the reverse.
             present = dict.fromkeys(filter(self._is_present, paths))
-            gone = [path for path in paths if path not in present]
-            self._git("update-index", "--force-remove", "-z", "--stdin", paths=gone, variables=index)
+            deleted = [path for path in paths if path not in present]
+            self._git("update-index", "--force-remove", "-z", "--stdin", paths=deleted, variables=index)
             self._git("update-index", "--add", "-z", "--stdin", paths=list(present), variables=index)
             tree = self._git("write-tree", variables=index).strip()
         identity = self._identity(list(present))
@@ -88,8 +90,8 @@ class WorkingTree:
             if path.endswith("/"):
                 reason = f"the changes in {path!r} belong to another repository"
                 raise BadInput(_OPTION, reason, "Commit them in their submodule, or ignore the folder")
-        found = self._list("check-attr", "--stdin", "filter", paths=paths)
-        for path, name in zip(found[::3], found[2::3], strict=True):
+        fields = self._list("check-attr", "--stdin", "filter", paths=paths)
+        for path, name in zip(fields[::3], fields[2::3], strict=True):
             # Without its filter, a file that git would encrypt would be committed in plain text.
             if any(self._overrides.get(f"filter.{name}.{key}") == "" for key in ("clean", "process")):
                 reason = f"{path!r} needs the filter {name!r} of the repository's own settings"
@@ -133,9 +135,9 @@ class WorkingTree:
         for number, (key, value) in enumerate(settings.items(), first):
             further |= {f"GIT_CONFIG_KEY_{number}": key, f"GIT_CONFIG_VALUE_{number}": value}
         further.update(variables or {})
-        given = b"".join(os.fsencode(path) + b"\0" for path in paths)
+        path_list = b"".join(os.fsencode(path) + b"\0" for path in paths)
         try:
-            return git(None, ["-C", str(self._root), *arguments], given=given, further=further)
+            return git(None, ["-C", str(self._root), *arguments], given=path_list, further=further)
         except GitFailed as failed:
             reason = f"its uncommitted changes can't be read: {failed.reason}"
             raise BadInput("repository", reason, "See whether `git status` works there") from failed

@@ -30,9 +30,11 @@ class Authors:
         if at is None:
             return self.changes[-1].task_id
         writer = await self._writer_of(at)
-        of_file = [one for one in self.changes if any(file.path == at.path for file in one.files)]
+        of_file = [change for change in self.changes if any(file.path == at.path for file in change.files)]
         return (
-            writer if any(one.task_id == writer for one in of_file) else (of_file or self.changes)[-1].task_id
+            writer
+            if any(change.task_id == writer for change in of_file)
+            else (of_file or self.changes)[-1].task_id
         )
 
     def _first_named(self, item: Feedback) -> CodeLocation | None:
@@ -41,10 +43,10 @@ class Authors:
         if not paths:
             return None
         names = "|".join(map(re.escape, sorted(paths, key=len, reverse=True)))
-        found = list(
+        mentions = list(
             re.finditer(rf'(?<![\w.-])({names})(?![\w-])(?:(?::|\(|", line )(\d{{1,9}}))?', item.text)
         )
-        best = next((one for one in found if one[2]), next(iter(found), None))
+        best = next((mention for mention in mentions if mention[2]), next(iter(mentions), None))
         return CodeLocation(item.commit, best[1], int(best[2] or 0)) if best else None
 
     async def _writer_of(self, at: CodeLocation) -> str:

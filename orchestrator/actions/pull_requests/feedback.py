@@ -65,14 +65,16 @@ async def read_feedback(forge: Forge, pull: PullRequest, trusted: Sequence[str])
             answered.add(key)
     for thread in threads_of(comments):
         asked = open_requests(thread, answered)
-        doubts = {one: await users.doubt_about(one.author, is_bot=one.is_bot) for one in asked}
-        requests = [one for one, doubt in doubts.items() if not doubt]
+        doubts = {
+            comment: await users.doubt_about(comment.author, is_bot=comment.is_bot) for comment in asked
+        }
+        requests = [comment for comment, doubt in doubts.items() if not doubt]
         if requests:
             last = requests[-1]
             text = message_of(thread, requests, await forge.hunk_of(last))
             items.append(Feedback(key_of(last), title_of(last), text, last))
-        unquoted = (one for one in doubts if not requests or one.id > requests[-1].id)
-        ignored += [f"{title_of(one)}: {doubts[one]}" for one in unquoted]
+        unquoted = (comment for comment in doubts if not requests or comment.id > requests[-1].id)
+        ignored += [f"{title_of(comment)}: {doubts[comment]}" for comment in unquoted]
     checks: dict[str, list[FailedCheck]] = {}  # several workflows may have a job of one name
     for check in await forge.failed_checks(pull, skipped):
         checks.setdefault(_key_of(check), []).append(check)

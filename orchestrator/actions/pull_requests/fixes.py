@@ -57,15 +57,15 @@ class PullRequestWork:
 
     def attempt_at(self, item: Feedback) -> tuple[JobState, TaskState] | None:
         """Return the task that got some feedback, or its last retry; None if no agent has got it."""
-        found = None
+        attempt = None
         for job in self.jobs:
             sent = job.spec.pull_request.feedback if job.spec and job.spec.pull_request else ()
-            task_id = next((one.task_id for one in sent if one.key == item.key), None)
+            task_id = next((feedback.task_id for feedback in sent if feedback.key == item.key), None)
             # `convoy tell` copies the field to later jobs, which are about something else.
-            if found is None or (job.spec and job.spec.retry.job == found[0].job_id):
+            if attempt is None or (job.spec and job.spec.retry.job == attempt[0].job_id):
                 states = (state for state in job.tasks.values() if task_id in task_ids(state.task))
-                found = next(((job, state) for state in states), found)
-        return found
+                attempt = next(((job, state) for state in states), attempt)
+        return attempt
 
     def reply_to(self, item: Feedback, job: JobState, state: TaskState) -> str | None:
         """Return the reply to feedback that a task has worked on; None if its job was stopped."""
@@ -96,10 +96,10 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
     Raises:
         BadInput: no job has opened it, or several repositories have that number.
     """
-    found: dict[str, str] = {}
+    workspaces: dict[str, str] = {}
     for job in await fleet.jobs().jobs():
         # `convoy publish` opens pull requests, too, so the workspace is asked.
-        if job.spec is not None and job.change and job.spec.workspace not in found.values():
+        if job.spec is not None and job.change and job.spec.workspace not in workspaces.values():
             view = await fleet.workspaces().view(job.spec.workspace)
             link = view.published.pull_request if view and view.published else None
             if (
@@ -109,13 +109,13 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
             ):
                 if wanted is None:
                     return job.spec.workspace
-                found.setdefault(link.url, job.spec.workspace)
-    if len(found) > 1:
-        raise BadInput("PR", f"several have that number: {', '.join(found)}", "Give its URL")
-    if not found:
+                workspaces.setdefault(link.url, job.spec.workspace)
+    if len(workspaces) > 1:
+        raise BadInput("PR", f"several have that number: {', '.join(workspaces)}", "Give its URL")
+    if not workspaces:
         which = "a pull request" if wanted is None else f"the pull request {wanted!r}"
         raise BadInput("PR", f"no job of this fleet has opened {which}", "`convoy run --pr` opens one")
-    return next(iter(found.values()))
+    return next(iter(workspaces.values()))
 
 
 async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:

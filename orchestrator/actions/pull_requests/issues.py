@@ -55,8 +55,8 @@ async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[st
     for number in dict.fromkeys(numbers):
         try:
             issue = await forge.issue(number)
-        except BadInput as bad:
-            raise BadInput(f"--issue {number}", bad.reason, bad.remedy) from bad
+        except BadInput as error:
+            raise BadInput(f"--issue {number}", error.reason, error.remedy) from error
         if issue.is_pull_request:
             raise BadInput(
                 f"--issue {number}", f"{issue.url} is a pull request", "Give the number of an issue"

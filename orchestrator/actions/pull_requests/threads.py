@@ -38,8 +38,8 @@ def key_of(comment: ForgeComment) -> str:
 
 def replied_to(comment: ForgeComment) -> str:
     """Return the key of the feedback that a comment claims to answer; empty if it has no marker."""
-    found = _REPLY.search(comment.body)
-    return found[1] if found else ""
+    marker = _REPLY.search(comment.body)
+    return marker[1] if marker else ""
 
 
 def open_requests(thread: Sequence[ForgeComment], answered: Collection[str]) -> list[ForgeComment]:
@@ -60,11 +60,14 @@ def message_of(thread: Sequence[ForgeComment], requests: Sequence[ForgeComment],
     """Return the message for the requests of trusted users. They come first, since a long one is cut."""
     last = requests[-1]
     parts = [f"Address the {title_of(last)}" + " on the pull request" * (last.location is None)]
-    parts += [f"{one.author} wrote:\n{_body_of(one)}" if requests[1:] else _body_of(one) for one in requests]
+    parts += [
+        f"{request.author} wrote:\n{_body_of(request)}" if requests[1:] else _body_of(request)
+        for request in requests
+    ]
     if hunk:
         parts += ["It was written below this diff. The file may have changed since."]
         parts += [last_lines(hunk, _HUNK_CHARS)]
-    if earlier := [one for one in thread[: thread.index(last)] if one not in requests]:
+    if earlier := [comment for comment in thread[: thread.index(last)] if comment not in requests]:
         parts += [_CONTEXT, *map(_quoted, earlier)]
     return "\n\n".join(parts)
 

@@ -11,8 +11,10 @@ class TrustedUsers:
 
     def __init__(self, forge: Forge, own_login: str, named: Iterable[str]) -> None:
         self._forge, self.own_login = forge, own_login
-        self._named = {one.lower() for one in named}
-        self._known: dict[str, bool | None] = {one: True for one in (own_login.lower(), *self._named) if one}
+        self._named = {login.lower() for login in named}
+        self._known: dict[str, bool | None] = {
+            login: True for login in (own_login.lower(), *self._named) if login
+        }
 
     @classmethod
     async def of(cls, forge: Forge, named: Iterable[str]) -> Self:

@@ -46,14 +46,14 @@ def approval_faults(
         yield "a model has merged it after its review"
     elif strategy is Strategy.STRUCTURAL and landed.needs_check:
         yield "rules that need a review have merged it after its review"
-    reviewed, made = ({edit.path: edit for edit in one.edits} for one in (approved, landed))
+    reviewed, landed_edits = ({edit.path: edit for edit in proposal.edits} for proposal in (approved, landed))
     for path, before, after in change.files:
         edit = reviewed.get(path)
-        if made[path].base != before:
+        if landed_edits[path].base != before:
             yield f"it overwrites a version of {path} that its reviewers have not seen"
         elif edit is None or edit.result != after:
             # A merge changes only files that others have changed or renamed.
-            has_moved = bool(reviewed.keys() - made.keys()) if edit is None else edit.base != before
+            has_moved = bool(reviewed.keys() - landed_edits.keys()) if edit is None else edit.base != before
             if not (has_moved and (strategy or landed.keeps_own_lines)):
                 yield f"{path} differs from the approved proposal"
 

@@ -137,7 +137,7 @@ class _Audit:
         # Whatever is on the other logs by now follows from these records.
         known = await self.log.ends(topics.proposals)
         await self._wait(ends[topics.results], RESULTS)
-        self._total = 2 * sum(known.values()) + sum(sum(one.values()) for one in ends.values())
+        self._total = 2 * sum(known.values()) + sum(sum(offsets.values()) for offsets in ends.values())
         self._total += sum(ends[topics.jobs].values())
         for number in range(topics.partitions):
             await self._proposals(number, due[number], known[number])
@@ -256,7 +256,7 @@ class _Audit:
 
     async def _contents(self, workspace: str, changes: Sequence[Change]) -> None:
         """Check that the content of every file can be read."""
-        paths = sorted({one.path for change in changes for one in change.files})
+        paths = sorted({file.path for change in changes for file in change.files})
         self.report.files += len(paths)
         for some in batches(paths, CONTENTS_AT_ONCE):
             listed = await self.sources.workspaces.entries(workspace, some)
@@ -274,8 +274,8 @@ class _Audit:
             return [fields.get(name) for name in names]
 
         prefix = job_states.job_field("")
-        found = [name.removeprefix(prefix) for name in fields if name.startswith(prefix)]
-        for job in (await job_states.load_all(found, read)).values():
+        job_ids = [name.removeprefix(prefix) for name in fields if name.startswith(prefix)]
+        for job in (await job_states.load_all(job_ids, read)).values():
             self.report.jobs[job.status] += 1
             self.report.tasks += len(job.tasks)
             for violation in self.landings.violations(job):

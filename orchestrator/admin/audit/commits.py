@@ -77,7 +77,9 @@ def _is_kept(view: WorkspaceView, lineage: Lineage, published: Published, cache:
     for ref in (f"refs/heads/{published.branch}", view.base.ref, "HEAD"):
         if (source := _open_ref(view.base.repository, ref, cache)) is not None:
             _, held = lineage.newest_in(source.repo, source.commit)
-            tasks = {one.task_id for one in lineage.changes[held : published.change] if not one.commit}
+            tasks = {
+                change.task_id for change in lineage.changes[held : published.change] if not change.commit
+            }
             if is_merged(source.repo, published.commit, source.commit, tasks):
                 return True
     return False
@@ -86,8 +88,8 @@ def _is_kept(view: WorkspaceView, lineage: Lineage, published: Published, cache:
 def _open_ref(repository: str, ref: str, cache: Path) -> Source | None:
     try:
         return open_source(repository, ref, cache)
-    except BadInput as bad:
-        if bad.field != "ref":
+    except BadInput as error:
+        if error.field != "ref":
             raise
         return None
 
@@ -124,8 +126,8 @@ async def _differing(
     wanted = [touched[path] for path in paths if path in touched]
     read = await read_contents(workspaces, view.name, [*rules, *wanted], view.base, cache)
     contents = {file.path: file.content for file in read if file.content is not None}
-    given = {file.path: contents[file.path] for file in rules if file.path in contents}
-    with Attributes(given) as attributes:
+    rule_contents = {file.path: contents[file.path] for file in rules if file.path in contents}
+    with Attributes(rule_contents) as attributes:
         return sorted(path for path in paths if not _is_stored(path, there, expected, contents, attributes))
 
 

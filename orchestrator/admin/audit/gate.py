@@ -74,7 +74,7 @@ class GateHistory:
             is_first = stamp.position == 1 and stamp.head == before.changes
             self.batch = [stamp] if is_first else [*self.batch, stamp] if self.batch else []
             expected = [(stamp.batch, position) for position in range(1, stamp.position + 1)]
-            if [(one.batch, one.position) for one in self.batch] != expected:
+            if [(queued.batch, queued.position) for queued in self.batch] != expected:
                 yield f"change {after.changes} has not landed on the files with which it was checked"
             elif stamp.is_green:
                 self.passed.add(after.changes)

@@ -35,7 +35,7 @@ class Landings:
         """Describe each task of a job that has landed before one of its needs, or without seeing it."""
         if job.spec is None:
             return
-        retried = {one.index for one in job.spec.retry.tasks if one.is_done}
+        retried = {task.index for task in job.spec.retry.tasks if task.is_done}
         done_earlier = {task.id for i, task in enumerate(job.spec.tasks) if i in retried}
         for task_id, state in job.tasks.items():
             for need in state.needs if task_id in self._landed else ():

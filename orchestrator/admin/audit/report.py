@@ -78,9 +78,13 @@ class Report:
 
     def ignore(self, names: Collection[str]) -> None:
         """Drop the listed differences that are about these workspaces and jobs."""
-        dropped = [one for one in self.kept if one.where.removeprefix("job ").partition(":")[0] in names]
-        self.found -= Counter(one.check for one in dropped)
-        self.kept = [one for one in self.kept if one not in dropped]
+        dropped = [
+            difference
+            for difference in self.kept
+            if difference.where.removeprefix("job ").partition(":")[0] in names
+        ]
+        self.found -= Counter(difference.check for difference in dropped)
+        self.kept = [difference for difference in self.kept if difference not in dropped]
 
     def as_json(self) -> dict[str, Any]:
         """Return the report as plain values."""
@@ -100,5 +104,8 @@ class Report:
                 "dead_letters": self.dead_letters,
             },
             "differences": {check.value: self.found[check] for check in Check},
-            "first": [{"check": one.check, "where": one.where, "what": one.what} for one in self.kept],
+            "first": [
+                {"check": difference.check, "where": difference.where, "what": difference.what}
+                for difference in self.kept
+            ],
         }

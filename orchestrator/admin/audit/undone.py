@@ -49,18 +49,22 @@ async def _find_undone(
     # What lands after the author's last snapshot is decided by the job's strategies, and may lose by them.
     skipped = await _paths_of_tester(landed, read)
     if change.merged_by is not Strategy.THREE_WAY:
-        skipped |= _paths([one for one in meanwhile if one.number > change.snapshot])
+        skipped |= _paths([other for other in meanwhile if other.number > change.snapshot])
     edits: list[Changed] = [file for file in change.files if file.path not in skipped]
     authors = {change.task_id, *landed.authors}
-    others = {one.number for one in meanwhile if one.number <= change.snapshot and one.task_id not in authors}
+    others = {
+        other.number
+        for other in meanwhile
+        if other.number <= change.snapshot and other.task_id not in authors
+    }
     notices = set(landed.notices)
 
     def is_protected(version: FileVersion) -> bool:
         return version.change in others and Notice(path=version.path, change=version.change) not in notices
 
     work = await read_concurrent_work(files, workspace, steps_of(meanwhile), edits, {})
-    found = await asyncio.to_thread(work.restore, edits, is_protected)
-    return [after for undoing in found.undoings for _, after in undoing.changes]
+    restoration = await asyncio.to_thread(work.restore, edits, is_protected)
+    return [after for undoing in restoration.undoings for _, after in undoing.changes]
 
 
 async def _paths_of_tester(landed: Proposed, read: ReadProposal) -> set[str]:

@@ -98,7 +98,7 @@ class Migration:
             time.sleep(0.5)
 
     async def _read(self, topic: str, kind: type[R]) -> list[R]:
-        found = []
+        records = []
         # To a reader of committed records, a log seems to end at the open transaction of a killed process.
         bus = KafkaBus({**self._client, "isolation.level": "read_uncommitted"})
         try:
@@ -108,10 +108,10 @@ class Migration:
         for number, end in ends.items():
             async for record in self._log.records(TopicPartition(topic, number), 0, end):
                 if (value := self._codec.decode(record.value, kind)) is not None:
-                    found.append(value)
+                    records.append(value)
                 else:
                     self._foreign.append(record.value[:2])
-        return found
+        return records
 
     async def _write(self, plan: MigrationPlan) -> None:
         fleet = self._fleet

@@ -106,19 +106,19 @@ class OldFile:
 
     def _reached(self, event: OldEvent, *, with_losers: bool = True) -> set[str]:
         """Return an edit and its ancestors, back to the first settled ones."""
-        found, waiting = set[str](), [event]
+        event_ids, waiting = set[str](), [event]
         while waiting:
-            one = waiting.pop()
-            if one.event_id not in found and one.event_id not in self._settled:
-                parents = set(one.parent_event_ids) - set(() if with_losers else one.payload.losers)
+            ancestor = waiting.pop()
+            if ancestor.event_id not in event_ids and ancestor.event_id not in self._settled:
+                parents = set(ancestor.parent_event_ids) - set(() if with_losers else ancestor.payload.losers)
                 waiting += (self.edits[parent].event for parent in parents)
-            found.add(one.event_id)
-        return found
+            event_ids.add(ancestor.event_id)
+        return event_ids
 
     def _unfold(self, resolution: OldVersion) -> list[OldVersion]:
         """Merge the edits of a resolution one at a time, so that `convoy why` finds each line's author."""
         joined = self._reached(resolution.event, with_losers=False) - self._settled
-        sides = [one for id_, one in self.edits.items() if id_ in joined and one.event.role != "detector"]
+        sides = [edit for id_, edit in self.edits.items() if id_ in joined and edit.event.role != "detector"]
         # The last author gets the resolution's own bytes, whatever today's merge would make of the sides.
         *earlier, last = sides or [resolution]
         versions, now = [], self.edits[self._visible].content

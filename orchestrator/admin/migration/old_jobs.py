@@ -64,13 +64,13 @@ class OldJob:
         self.imports = self._results("Imported")
         answers = self._all("TaskFailed", "TaskDone")
         rounds = _unbatched([*self._all("TaskDispatched"), *answers])
-        self._rounds = dict(sorted((one["task_id"], one["round"]) for one in rounds))  # the latest of each
-        self._answers = {(one["task_id"], one["round"]): one for one in answers}
+        self._rounds = dict(sorted((fact["task_id"], fact["round"]) for fact in rounds))  # the latest of each
+        self._answers = {(answer["task_id"], answer["round"]): answer for answer in answers}
 
     def dead_edits(self) -> Iterator[str]:
         """Yield the events that the old detector found invalid."""
         return (
-            one["event_id"] for one in _unbatched(self._all("EventJudged")) if one["verdict"] == "invalid"
+            fact["event_id"] for fact in _unbatched(self._all("EventJudged")) if fact["verdict"] == "invalid"
         )
 
     def unknown_tasks(self) -> list[str]:
@@ -79,14 +79,14 @@ class OldJob:
 
     def restored(self, changes: Sequence[NewChange], forked: Collection[str]) -> Iterator[FactPayload]:
         """Yield the new facts. `forked` names the tasks whose edits wait in unresolved conflicts."""
-        resolved = {one["conflict_id"]: one["strategy"] for one in self._all("FileSettled")}
+        resolved = {fact["conflict_id"]: fact["strategy"] for fact in self._all("FileSettled")}
         yield JobRestored(
             spec=self.spec,
             status=self.status,
             reason=self.reason,
             submitted_at=self.submitted_at,
             changes=tuple(change.number for change in changes),
-            conflicts=len({one["conflict_id"] for one in self._all("FileForked", "FileSettled")}),
+            conflicts=len({fact["conflict_id"] for fact in self._all("FileForked", "FileSettled")}),
             resolved=tuple(map(strategy_of, resolved.values())),
         )
         changed = defaultdict[str, set[str]](set)
@@ -101,13 +101,13 @@ class OldJob:
         for tasks in units.values():
             progress = self._progress_of(tasks)
             yield from (replace(task, unit_progress=progress) for task in tasks)
-        yield from (decoding.convert(one, CallBegun | CallEnded) for one in self._calls())
+        yield from (decoding.convert(call, CallBegun | CallEnded) for call in self._calls())
 
     def _all(self, *types: str) -> list[dict[str, Any]]:
         return [fact.payload for name in types for fact in self._facts[name]]
 
     def _results(self, name: str) -> list[dict[str, Any]]:
-        results = (one["result"] for one in self._all("TaskDone"))
+        results = (fact["result"] for fact in self._all("TaskDone"))
         return [result for result in results if result["-type"] == f"codeconvoy.{name}"]
 
     def _tasks(self) -> Iterator[TaskRestored]:
@@ -173,25 +173,25 @@ class OldJob:
         """Return how far a unit came. No fact states that, so it is concluded from the unit's tasks."""
         if self.status is JobStatus.SUCCEEDED:
             return WorkProgress.DONE
-        is_taken_back = any(one.kind is WorkKind.REVERT and one.spec.path in one.changed for one in tasks)
-        if is_taken_back or any(one.progress is WorkProgress.FAILED for one in tasks):
+        is_taken_back = any(task.kind is WorkKind.REVERT and task.spec.path in task.changed for task in tasks)
+        if is_taken_back or any(task.progress is WorkProgress.FAILED for task in tasks):
             return WorkProgress.FAILED
         pipeline = self.spec.pipeline
         last = WorkKind.RUN if pipeline.test else WorkKind.REVIEW if pipeline.review else WorkKind.EDIT
         has_run_out = self.status in (JobStatus.PARTIAL, JobStatus.FAILED)
-        is_through = has_run_out or tasks[-1].kind is last or not any(one.changed for one in tasks)
-        is_done = is_through and all(one.progress is WorkProgress.DONE for one in tasks)
+        is_through = has_run_out or tasks[-1].kind is last or not any(task.changed for task in tasks)
+        is_done = is_through and all(task.progress is WorkProgress.DONE for task in tasks)
         return WorkProgress.DONE if is_done else WorkProgress.UNFINISHED
 
     def _calls(self) -> Iterator[dict[str, Any]]:
         """Yield each model call's beginning and end together: a ledger remembers only so many open calls."""
-        ends = {one["call_id"]: [one] for one in self._all("CallEnded")}
+        ends = {fact["call_id"]: [fact] for fact in self._all("CallEnded")}
         for begun in self._all("CallBegun"):
             yield from (begun, *ends.get(begun["call_id"], ()))
 
 
 def _unbatched(payloads: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:
-    return (one for payload in payloads for one in (payload, *payload.get("also", ())))
+    return (part for payload in payloads for part in (payload, *payload.get("also", ())))
 
 
 def strategy_of(name: str) -> Strategy:

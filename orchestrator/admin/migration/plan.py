@@ -57,7 +57,9 @@ class MigrationPlan:
             workspace = NewWorkspace(name, jobs[name], self._log(self._topics.proposals, name))
             if begun := [job for job in jobs[name] if job.imports]:
                 dead = {event_id for job in jobs[name] for event_id in job.dead_edits()}
-                folded = {path: OldFile(one.values(), dead) for path, one in files[name].items()}
+                folded = {
+                    path: OldFile(file_events.values(), dead) for path, file_events in files[name].items()
+                }
                 workspace.restore(folded, self._source(begun[-1]))
                 self._add_workspace(workspace)
             elif files[name]:

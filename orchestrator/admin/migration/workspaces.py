@@ -97,7 +97,11 @@ class NewWorkspace:
     def _land(self, versions: Sequence[OldVersion]) -> None:
         """Land what one round of a task did."""
         last, event = versions[-1], versions[-1].event
-        by_path = {one.event.file_path: one for one in versions if event.event_type not in (REVIEWED, TESTED)}
+        by_path = {
+            version.event.file_path: version
+            for version in versions
+            if event.event_type not in (REVIEWED, TESTED)
+        }
         edits = [_edit(self.state.file(path), version) for path, version in by_path.items()]
         # A user's commit belongs to no job: `convoy undo` must not take it back.
         job_id = event.job_id if event.job_id in self._jobs and not _is_import(event) else ""
@@ -119,7 +123,11 @@ class NewWorkspace:
         self, files: Mapping[str, OldFile], source: Source, tree: Mapping[str, Entry]
     ) -> Iterator[OldVersion]:
         """Yield the files that users have changed since their last import, so that no commit is undone."""
-        imported = {file["path"]: file["event_id"] for _, one in self._imports for file in one["files"]}
+        imported = {
+            file["path"]: file["event_id"]
+            for _, imported_fact in self._imports
+            for file in imported_fact["files"]
+        }
         at, payload = max(job.ended_at for job in self._jobs.values()), OldPayload(commit=source.commit)
         name, task_id = self.state.name, ids.derived(SOURCE, self.state.name)
         for path, file in sorted(files.items()):

@@ -76,7 +76,7 @@ class BrokerAdmin:
 
     def _allowed(self, describe: Describe) -> Mapping[str, frozenset[str]]:
         def ask(client: AdminClient) -> Mapping[str, frozenset[str]]:
-            found = {}
+            allowed = {}
             for name, future in describe(client).items():
                 try:
                     operations = self._result(future).authorized_operations or ()
@@ -86,8 +86,8 @@ class BrokerAdmin:
                     if code not in DENIED:
                         raise
                     operations = ()
-                found[name] = frozenset(operation.name for operation in operations)
-            return found
+                allowed[name] = frozenset(operation.name for operation in operations)
+            return allowed
 
         return self._ask(ask)
 
@@ -123,10 +123,10 @@ class BrokerAdmin:
         Raises:
             Unavailable: the broker does not answer.
         """
-        found = self._ask(
+        listing = self._ask(
             lambda client: self._result(client.list_consumer_groups(request_timeout=self._seconds))
         )
-        return sorted(group.group_id for group in found.valid if group.group_id.startswith(prefix))
+        return sorted(group.group_id for group in listing.valid if group.group_id.startswith(prefix))
 
     def delete(self, topics: Sequence[str], groups: Sequence[str]) -> None:
         """Delete topics and groups; missing ones count as deleted. Those that were deleted before one

@@ -119,8 +119,8 @@ def _allowed(admin: BrokerAdmin, needed: Mapping[str, Sequence[Right]]) -> Allow
     }
     on_topics = admin.allowed_on_topics(named[Resource.TOPIC])
     on_groups = admin.allowed_on_groups(named[Resource.GROUP])
-    return {(Resource.TOPIC, name): found for name, found in on_topics.items()} | {
-        (Resource.GROUP, name): found for name, found in on_groups.items()
+    return {(Resource.TOPIC, name): operations for name, operations in on_topics.items()} | {
+        (Resource.GROUP, name): operations for name, operations in on_groups.items()
     }
 
 
@@ -159,7 +159,9 @@ def _rights(
 async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed: Allowed) -> Finding:
     """Create a topic with the settings of `proposals`, write the largest record, read it."""
     known = [operations for (resource, _), operations in allowed.items() if resource is Resource.TOPIC]
-    if known and not all({Operation.CREATE.name, Operation.DELETE.name} <= one for one in known):
+    if known and not all(
+        {Operation.CREATE.name, Operation.DELETE.name} <= operations for operations in known
+    ):
         return good("trial", "left out: this user may not create and delete topics")
     name = f"{topics.prefix}.doctor.{uuid.uuid4().hex[:8]}"
     config = next(item.config for item in topics.settings(()) if item.name == topics.proposals)
@@ -168,8 +170,8 @@ async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed:
         await bus.create_topics({name: config}, 1)
         try:
             await bus.producer("doctor").write([Outgoing(name, "", value)])
-            found = await bus.reader().read(TopicPartition(name, 0), 0, 1, READ_SECONDS)
-            if [record.value for record in found] != [value]:
+            records = await bus.reader().read(TopicPartition(name, 0), 0, 1, READ_SECONDS)
+            if [record.value for record in records] != [value]:
                 raise Unavailable("Kafka", f"{name} does not return what was written", "See its log")
         finally:
             with suppress(Unavailable):
@@ -184,10 +186,10 @@ def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Fi
     them."""
     wanted = {item.name: item.config for item in topics.settings(SERVICE_ROLES) if item.name in existing}
     note = None
-    for name, found in admin.settings(list(wanted)).items():
-        wrong = {key: value for key, value in wanted[name].items() if found.get(key, value) != value}
+    for name, actual in admin.settings(list(wanted)).items():
+        wrong = {key: value for key, value in wanted[name].items() if actual.get(key, value) != value}
         if wrong:
-            says = f"{name} has {', '.join(f'{key}={found[key]}' for key in wrong)}"
+            says = f"{name} has {', '.join(f'{key}={actual[key]}' for key in wrong)}"
             change = ",".join(f"{key}={value}" for key, value in wrong.items())
             remedy = (
                 'kafka-configs.sh --bootstrap-server "$CONVOY_KAFKA" --alter '
@@ -208,10 +210,10 @@ def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:
         **{f"worker.{role}": f"worker {role}" for role in SERVICE_ROLES},
     }
     try:
-        found = admin.members([topics.group(name) for name in names])
+        members = admin.members([topics.group(name) for name in names])
     except Unavailable as error:
         return Finding("processes", Grade.NOTE, error.reason, error.remedy)
-    absent = sorted({shown for name, shown in names.items() if not found[topics.group(name)]})
+    absent = sorted({shown for name, shown in names.items() if not members[topics.group(name)]})
     if absent:
         remedy = f"Start them: {', '.join(f'`convoy {name}`' for name in absent)}, or `convoy up`"
         return Finding("processes", Grade.NOTE, f"not running: {', '.join(absent)}", remedy)

@@ -51,7 +51,7 @@ def told_by(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:
 
     Foreign records and duplicate letters are skipped.
     """
-    found: dict[str, Letter] = {}
+    by_id: dict[str, Letter] = {}
     known: set[tuple[str, str, int, int]] = set()
     marks: dict[str, str] = {}
     for record in records:
@@ -59,16 +59,16 @@ def told_by(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:
             marks[record.key] = record.headers[RETRIED_TO].decode(errors="replace")
         elif HEADER in record.headers:
             try:
-                told = codec.decode(record.headers[HEADER], DeadLetter)
+                dead_letter = codec.decode(record.headers[HEADER], DeadLetter)
             except Undecodable:
                 continue
-            origin = told.service, told.topic, told.partition, told.offset
+            origin = dead_letter.service, dead_letter.topic, dead_letter.partition, dead_letter.offset
             if origin in known:
                 continue
             known.add(origin)
             id_ = f"{record.partition}/{record.offset}"
-            found[id_] = Letter(id_, record.key, record.value, told, context_in(record.headers))
-    return {id_: replace(letter, retried_to=marks.get(id_, "")) for id_, letter in found.items()}
+            by_id[id_] = Letter(id_, record.key, record.value, dead_letter, context_in(record.headers))
+    return {id_: replace(letter, retried_to=marks.get(id_, "")) for id_, letter in by_id.items()}
 
 
 async def retry(fleet: Fleet, chosen: Sequence[Letter]) -> None:
@@ -82,9 +82,11 @@ async def retry(fleet: Fleet, chosen: Sequence[Letter]) -> None:
     for letter in chosen:
         if letter.retried_to:
             raise BadInput("ID", f"{letter.id} was put back already", "`convoy dlq list` shows what was not")
-        told = letter.told
-        outputs.append(Outgoing(told.topic, letter.key, letter.value, letter.context, told.partition))
-        where = f"{told.topic}/{told.partition}"
+        dead_letter = letter.told
+        outputs.append(
+            Outgoing(dead_letter.topic, letter.key, letter.value, letter.context, dead_letter.partition)
+        )
+        where = f"{dead_letter.topic}/{dead_letter.partition}"
         outputs.append(Outgoing(fleet.topics.dead_letters, letter.id, b"", {RETRIED_TO: where.encode()}))
     if outputs:
         await write(fleet, outputs)
@@ -106,16 +108,16 @@ async def skip(fleet: Fleet, topic: str, partition: int, offset: int) -> None:
     try:
         at = TopicPartition(topic, partition)
         low, high = await reader.watermarks(at)
-        found: Sequence[Record] = ()
+        records: Sequence[Record] = ()
         if low <= offset < high:
-            found = await reader.read(at, offset, 1, READ_SECONDS)
+            records = await reader.read(at, offset, 1, READ_SECONDS)
     finally:
         await reader.close()
-    if not found or found[0].offset != offset:
+    if not records or records[0].offset != offset:
         remedy = "`convoy doctor` and the logs of the stopped process name the offset"
         raise BadInput("OFFSET", f"{topic}/{partition} has no record at {offset}", remedy)
     try:
-        fleet.codec.decode(found[0].value, kind)
+        fleet.codec.decode(records[0].value, kind)
     except Undecodable as undecodable:
         if not undecodable.is_garbage:
             await write(fleet, [skip_mark(fleet.topics.dead_letters, topic, partition, offset)])

@@ -58,22 +58,24 @@ async def examine(
     Raises:
         BadInput: there is no such process.
     """
-    found: list[Finding] = []
+    findings: list[Finding] = []
     connection = None
     try:
         connection = find_connection(settings)
     except ConvoyError as error:
-        found.append(bad("connection", error))
+        findings.append(bad("connection", error))
     else:
-        found.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
-        found += [finding async for finding in look_at_broker(settings, connection, processes)]
-        found.append(await look_at_redis(connection.redis, connection.prefix))
-    found += [finding async for finding in _roles(settings, environment, connection, calls_models)]
-    found += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
-    found += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
-    found.append(_cache(settings.cache))
+        findings.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
+        findings += [finding async for finding in look_at_broker(settings, connection, processes)]
+        findings.append(await look_at_redis(connection.redis, connection.prefix))
+    findings += [finding async for finding in _roles(settings, environment, connection, calls_models)]
+    findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
+    findings += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
+    findings.append(_cache(settings.cache))
     redact = find_redactor(environment)
-    return [replace(each, says=redact(each.says), remedy=redact(each.remedy)) for each in found]
+    return [
+        replace(finding, says=redact(finding.says), remedy=redact(finding.remedy)) for finding in findings
+    ]
 
 
 async def _roles(
@@ -126,10 +128,10 @@ def ability(
 def _git() -> Finding:
     remedy = f"Install git {'.'.join(map(str, GIT_AT_LEAST))} or later"
     try:
-        said = run_program(["git", "--version"], PROGRAM_SECONDS).check()
+        result = run_program(["git", "--version"], PROGRAM_SECONDS).check()
     except OSError:
         return Finding("git", Grade.BAD, "it is not installed", remedy)
-    version = said.stdout.decode(errors="replace").strip().removeprefix("git version ")
+    version = result.stdout.decode(errors="replace").strip().removeprefix("git version ")
     numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
     return good("git", version) if numbers >= GIT_AT_LEAST else Finding("git", Grade.BAD, version, remedy)
 
@@ -145,10 +147,10 @@ def _sandbox(settings: Settings) -> Finding:
 
 def _ruff() -> Finding:
     try:
-        said = run_ruff("--version", seconds=PROGRAM_SECONDS).check()
+        result = run_ruff("--version", seconds=PROGRAM_SECONDS).check()
     except OSError as error:
         return Finding("ruff", Grade.BAD, f"it can't be run: {error}", "Install codeconvoy again")
-    return good("ruff", said.stdout.decode(errors="replace").strip().removeprefix("ruff "))
+    return good("ruff", result.stdout.decode(errors="replace").strip().removeprefix("ruff "))
 
 
 def _cache(cache: Path) -> Finding:

@@ -85,7 +85,7 @@ async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
     """Return all jobs; from the log if Redis lacks them, since a stopped fleet has no projector."""
     count = fleet.topics.partitions
     marks = await load_live_marks(fleet.store(JOBS), count)
-    if all(one.fields[0] is not None for one in marks.values()):
+    if all(mark.fields[0] is not None for mark in marks.values()):
         return await fleet.jobs().jobs()
     log, store = reader_of(fleet), MemoryStore()
     for number, end in (await log.ends(fleet.topics.jobs)).items():
@@ -135,12 +135,15 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
 
 
 async def _erase(store: RedisStore, partition: int, workspace: str, ids: frozenset[str]) -> int:
-    named = [one.encode() for one in ids]
+    named = [id_.encode() for id_ in ids]
     fields = [
         name
         async for name, raw in store.scan(partition, "")
         if not name.startswith(FORGOTTEN)
-        and (belongs(name, workspace, ids) or (name.startswith(SENT) and any(one in raw for one in named)))
+        and (
+            belongs(name, workspace, ids)
+            or (name.startswith(SENT) and any(encoded_id in raw for encoded_id in named))
+        )
     ]
     if not fields:
         return 0

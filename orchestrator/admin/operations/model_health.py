@@ -75,29 +75,32 @@ async def look_at_models(
 
 def look_at_servers(roles: Sequence[Role]) -> Iterator[Finding]:
     """Yield which server each role calls, and the prices that a budget would have to assume."""
-    found = {role.name: presence_of(role) for role in roles if _models(role)}
-    if found:
-        yield good("servers", "; ".join(f"{name}: {', '.join(one.servers)}" for name, one in found.items()))
-    for assumption in sorted({text for one in found.values() for text in one.assumptions}):
+    presences = {role.name: presence_of(role) for role in roles if _models(role)}
+    if presences:
+        yield good(
+            "servers",
+            "; ".join(f"{name}: {', '.join(presence.servers)}" for name, presence in presences.items()),
+        )
+    for assumption in sorted({text for presence in presences.values() for text in presence.assumptions}):
         yield Finding("price", Grade.NOTE, assumption, "For budgets in money, set price_in and price_out")
 
 
 async def _known(roles: Sequence[Role], credentials: Credentials) -> AsyncIterator[Finding]:
     """Ask the servers whether they accept each key and model. Equal findings are yielded once."""
-    said: dict[str, Finding] = {}
+    by_server: dict[str, Finding] = {}
     servers: list[str] = []
     for checks in (await check_models(roles, credentials)).values():
         for check in checks:
             if check.bad is not None:
-                said.setdefault(check.server, bad("model", check.bad))
+                by_server.setdefault(check.server, bad("model", check.bad))
             elif check.note:
                 note = f"{check.server} can't be asked for its model: {check.note}"
-                said.setdefault(check.server, Finding("model", Grade.NOTE, note, _LATER))
+                by_server.setdefault(check.server, Finding("model", Grade.NOTE, note, _LATER))
             else:
                 servers.append(check.server)
-    for finding in said.values():
+    for finding in by_server.values():
         yield finding
-    if known := sorted(set(servers) - said.keys()):
+    if known := sorted(set(servers) - by_server.keys()):
         yield good("model", f"key and model are known: {', '.join(known)}")
 
 
@@ -111,13 +114,13 @@ async def call_models(roles: Sequence[Role], credentials: Credentials) -> Sequen
         roles: those that ask no model are passed over.
         credentials: keys by name.
     """
-    called = [one for role in roles if _can_call(role) for one in _models(role)]
-    models = {(server_of(one), one.options.get("key", "")): one for one in called}
-    found = await asyncio.gather(*(_call(one, credentials) for one in models.values()))
+    called = [model for role in roles if _can_call(role) for model in _models(role)]
+    models = {(server_of(model), model.options.get("key", "")): model for model in called}
+    findings = await asyncio.gather(*(_call(model, credentials) for model in models.values()))
     if skipped := [role.name for role in roles if _models(role) and not _can_call(role)]:
         says = f"not tried for {', '.join(skipped)}: only the agent itself can make this call"
-        found.append(Finding("model call", Grade.NOTE, says, "Run a small job with it"))
-    return found
+        findings.append(Finding("model call", Grade.NOTE, says, "Run a small job with it"))
+    return findings
 
 
 def _can_call(role: Role) -> bool:
@@ -160,7 +163,7 @@ _CALL_REMEDIES = {
 
 def _models(role: Role) -> list[Role]:
     """Return a variant of the role for each of its providers that is a model."""
-    return [one for _, one in model_of(role).by_provider() if one.provider in MODEL_PROVIDERS]
+    return [variant for _, variant in model_of(role).by_provider() if variant.provider in MODEL_PROVIDERS]
 
 
 async def _states(role: Role, redis: Redis, prefix: str, now: float) -> tuple[ModelState, ...]:
@@ -173,14 +176,14 @@ async def _states(role: Role, redis: Redis, prefix: str, now: float) -> tuple[Mo
     lines = shared_cells(redis, prefix, "line", LineState)
     places = shared_cells(redis, prefix, "places", RunningRequests)
     dialects = shared_cells(redis, prefix, "dialect", Dialect)
-    found = []
-    for one in _models(role):
-        name = server_of(one)
-        state = _state(one, await breakers.look(name), await lines.look(name), now)
-        at_once = limit_of(await places.look(name), now, concurrent_requests(one))
+    states = []
+    for variant in _models(role):
+        name = server_of(variant)
+        state = _state(variant, await breakers.look(name), await lines.look(name), now)
+        at_once = limit_of(await places.look(name), now, concurrent_requests(variant))
         refused = (await dialects.look(name) or Dialect()).refused
-        found.append(replace(state, requests_at_once=at_once, refused=refused))
-    return tuple(found)
+        states.append(replace(state, requests_at_once=at_once, refused=refused))
+    return tuple(states)
 
 
 def _state(role: Role, breaker: BreakerState | None, line: LineState | None, now: float) -> ModelState:
@@ -251,7 +254,7 @@ def _breaker(model: ModelState) -> str:
 def _rate(model: ModelState) -> str:
     set_rates = ((model.requests_per_minute, "requests"), (model.tokens_per_minute, "tokens"))
     rates = [f"{number:,.0f} {what} a minute" for number, what in set_rates if number]
-    said = " and ".join(rates) or "no rate set"
+    description = " and ".join(rates) or "no rate set"
     if rates and model.share < 1:
-        said += f" ({model.share:.0%} of what is set, after rate limits)"
-    return f"{said}, a line of {model.line_seconds:.0f} s" if model.line_seconds >= 1 else said
+        description += f" ({model.share:.0%} of what is set, after rate limits)"
+    return f"{description}, a line of {model.line_seconds:.0f} s" if model.line_seconds >= 1 else description

@@ -74,7 +74,7 @@ async def length(fleet: Fleet) -> int:
     reader = fleet.bus.reader()
     try:
         log = LogReader(reader, fleet.codec, fleet.topics)
-        return sum([sum((await log.ends(one.topic)).values()) for one in _projections(fleet)])
+        return sum([sum((await log.ends(projection.topic)).values()) for projection in _projections(fleet)])
     finally:
         await reader.close()
 

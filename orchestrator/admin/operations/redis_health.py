@@ -43,21 +43,21 @@ async def look_at_redis(url: str, prefix: str) -> Finding:
 
 async def _look(redis: Redis, prefix: str) -> Finding:
     try:
-        about: Mapping[str, Any] = await redis.info()
+        info: Mapping[str, Any] = await redis.info()
     except NoPermissionError:
         says = "its user may not call INFO, so jobs with a budget would wait"
         return Finding("redis", Grade.BAD, says, "redis-cli ACL SETUSER NAME +info")
-    if about.get("role") == "slave":
+    if info.get("role") == "slave":
         return bad("redis", unavailable("it is a replica"))
     await _try_states(RedisStore(redis, prefix, f"doctor.{uuid.uuid4().hex[:8]}"))
-    policy, most = str(about.get("maxmemory_policy", "noeviction")), int(about.get("maxmemory", 0))
+    policy, most = str(info.get("maxmemory_policy", "noeviction")), int(info.get("maxmemory", 0))
     if most and policy.startswith(EVICTING):
         says = f"it may delete the fleet's state when it is full (maxmemory-policy {policy})"
         return Finding("redis", Grade.BAD, says, "redis-cli CONFIG SET maxmemory-policy noeviction")
-    if most and about["used_memory"] > NEARLY_FULL * most:
-        says = f"{about['used_memory'] / most:.0%} of its maxmemory is used; if it is full, it refuses writes"
+    if most and info["used_memory"] > NEARLY_FULL * most:
+        says = f"{info['used_memory'] / most:.0%} of its maxmemory is used; if it is full, it refuses writes"
         return Finding("redis", Grade.NOTE, says, unavailable("maxmemory").remedy)
-    return good("redis", f"Redis {about['redis_version']} stores and returns states")
+    return good("redis", f"Redis {info['redis_version']} stores and returns states")
 
 
 async def _try_states(store: RedisStore) -> None:

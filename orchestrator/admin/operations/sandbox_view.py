@@ -20,12 +20,13 @@ def describe_view(toolchains: Toolchains) -> Iterator[Finding]:
         "read-only": ["/usr", *_by_folder(paths)],
         "shown empty": toolchains.hidden,
         "copied into checkouts, where agents can read them": [
-            f"{one.source} as {one.name}" if one.name else one.source for one in toolchains.shared_files
+            f"{file.source} as {file.name}" if file.name else file.source for file in toolchains.shared_files
         ],
         "variables": sorted(toolchains.variables),
         "settings, without logins": [f"~/{path}" for path in toolchains.settings_files],
         "mirrors": [
-            f"{one} (the worker adds its login)" if one.authorization else str(one) for one in web.mirrors
+            f"{mirror} (the worker adds its login)" if mirror.authorization else str(mirror)
+            for mirror in web.mirrors
         ],
         "proxies": [
             f"{url.rpartition('@')[2]} for {scheme}" for scheme, url in web.proxies.items() if scheme != "no"

@@ -78,9 +78,9 @@ def find_user_files(settings: Settings, environment: Mapping[str, str], git: Map
 
     files.variables = {name: show(path) for name in _NAMING_FILES if (path := environment.get(name))}
     shared = []
-    for name, given in map(split_entry, settings.sandbox_files):
+    for name, named_source in map(split_entry, settings.sandbox_files):
         # The file may be a symlink that leads out of the repository; its own place decides who gets it.
-        place = _real(Path(given).parent) / Path(given).name
+        place = _real(Path(named_source).parent) / Path(named_source).name
         if os.path.exists(place):
             files.sources[place] = _real(place)
             if place.is_symlink():

@@ -73,11 +73,11 @@ def preview_here(settings: Settings, job: JobSpec, say: Say, *, runs_here: bool 
     from codeconvoy.workers.roles.factory import check_declared  # imports all agents
 
     known = roles_of(settings)
-    looked = preview(job, known, settings.cache)
-    for warning in accept_warnings(looked.spec):
+    job_preview = preview(job, known, settings.cache)
+    for warning in accept_warnings(job_preview.spec):
         say(f"Warning: {warning}")
     credentials = credentials_of(settings, known, os.environ)
-    for name in roles_asked(looked.spec):
+    for name in roles_asked(job_preview.spec):
         warn_of_login(known[name])
         try:
             check_declared(known[name], credentials)
@@ -85,7 +85,7 @@ def preview_here(settings: Settings, job: JobSpec, say: Say, *, runs_here: bool 
             if runs_here:
                 raise
             say(f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {error}")
-    return looked
+    return job_preview
 
 
 @contextmanager

@@ -247,7 +247,7 @@ class LocalFleet:
         if ROLES in outdated and request.has_roles and (core := self._children.get("orchestrator")):
             # It would refuse a job with a role that it does not know. Its restart interrupts no agent.
             await self._stop_processes({core})
-        needed = dict.fromkeys(name for each in (request, *others) for name in each.components)
+        needed = dict.fromkeys(name for pending in (request, *others) for name in pending.components)
         missing = [name for name in needed if name not in self._children]
         if not set(missing) <= set(READERS):
             self._fingerprint = merge_fingerprints(self._fingerprint, request.fingerprint)

@@ -90,10 +90,12 @@ async def prepare_topics(fleet: Fleet, processes: Collection[str]) -> None:
         BadInput: a topic has another partition count than the settings say.
         Unavailable: the broker can't be reached, or one is missing and this user may not create it.
     """
-    found = access_by_process(fleet.topics, fleet.roles)
-    needed = {topic for name in processes for topic in found[name].topics}
+    accesses = access_by_process(fleet.topics, fleet.roles)
+    needed = {topic for name in processes for topic in accesses[name].topics}
     standing = standing_topics(fleet)
-    await fleet.prepare(standing if any(found[name].creates_all for name in processes) else needed & standing)
+    await fleet.prepare(
+        standing if any(accesses[name].creates_all for name in processes) else needed & standing
+    )
     if queues := {fleet.topics.tasks(name) for name in processes if name in fleet.roles} - standing:
         try:
             await fleet.prepare(queues)
@@ -105,4 +107,4 @@ def standing_topics(fleet: Fleet) -> set[str]:
     """Return the topics that a fleet always has. Any other queue is created by its first worker or task."""
     # The detector has no right to create the queues that it writes to.
     written = access_by_process(fleet.topics, fleet.roles)["detector"].writes
-    return {*(one.name for one in fleet.topics.settings(SERVICE_ROLES)), *written}
+    return {*(topic.name for topic in fleet.topics.settings(SERVICE_ROLES)), *written}

@@ -81,8 +81,8 @@ class Component:
 
     def problems(self) -> tuple[str, ...]:
         """Return why it is not healthy; empty if it is."""
-        found = {name: health.problems() for name, health in self.healths.items()}
-        return tuple(f"{name}: {problem}" for name, problems in found.items() for problem in problems)
+        by_engine = {name: health.problems() for name, health in self.healths.items()}
+        return tuple(f"{name}: {problem}" for name, problems in by_engine.items() for problem in problems)
 
     @property
     def is_hanging(self) -> bool:
@@ -276,11 +276,11 @@ async def _check_models(role: Role, fleet: Fleet) -> None:
     """
     from codeconvoy.workers.roles.start_check import check_models
 
-    for found in (await check_models([role], fleet.credentials))[role.name]:
-        if found.bad is not None:
-            raise found.bad
-        if found.note:
-            logger.warning("can't check whether %s knows key and model: %s", found.server, found.note)
+    for check in (await check_models([role], fleet.credentials))[role.name]:
+        if check.bad is not None:
+            raise check.bad
+        if check.note:
+            logger.warning("can't check whether %s knows key and model: %s", check.server, check.note)
 
 
 async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:
@@ -304,8 +304,8 @@ async def _beside(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> N
     try:
         await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for one in both:
-            one.cancel()
+        for task in both:
+            task.cancel()
         await asyncio.wait(both)
     if not running.cancelled():
         running.result()

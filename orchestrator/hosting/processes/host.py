@@ -58,14 +58,14 @@ class Host:
         Raises:
             Exception: none can start; what kept the first one from it.
         """
-        starts = (one.component.start() for one in self._hosted)
+        starts = (hosted.component.start() for hosted in self._hosted)
         outcomes = await asyncio.gather(*starts, return_exceptions=True)
         failures = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
         if len(failures) == len(outcomes):
             raise failures[0]
-        for one, outcome in zip(self._hosted, outcomes, strict=True):
+        for member, outcome in zip(self._hosted, outcomes, strict=True):
             if not isinstance(outcome, BaseException):
-                one.engine, one.is_running = outcome, True
+                member.engine, member.is_running = outcome, True
 
     async def run(self, stop: asyncio.Event) -> None:
         """Keep all components running until asked to stop, then drain them stage by stage.
@@ -75,19 +75,19 @@ class Host:
         """
         collect_rarely()
         keepers = {
-            one.component.name: asyncio.create_task(self._keep(one), name=one.component.name)
-            for one in self._hosted
+            hosted.component.name: asyncio.create_task(self._keep(hosted), name=hosted.component.name)
+            for hosted in self._hosted
         }
         stopping = asyncio.create_task(stop.wait())
         try:
             # A keeper ends before it was told to only if its component's error is to end the process.
             await asyncio.wait([stopping, *keepers.values()], return_when=asyncio.FIRST_COMPLETED)
-            for stage in sorted({one.component.stage for one in self._hosted}):
-                drained = [one for one in self._hosted if one.component.stage == stage]
-                for one in drained:
-                    one.draining.set()
-                    one.stop.set()
-                await asyncio.wait([keepers[one.component.name] for one in drained])
+            for stage in sorted({hosted.component.stage for hosted in self._hosted}):
+                drained = [hosted for hosted in self._hosted if hosted.component.stage == stage]
+                for member in drained:
+                    member.draining.set()
+                    member.stop.set()
+                await asyncio.wait([keepers[hosted.component.name] for hosted in drained])
         finally:
             for task in (stopping, *keepers.values()):
                 task.cancel()

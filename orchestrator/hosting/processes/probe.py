@@ -47,7 +47,7 @@ def _probe(port: int) -> Probe | None:
 
     try:
         health = json.loads(_get(port, "healthz"))
-        found: dict[str, dict[str, int]] = {}
+        by_component: dict[str, dict[str, int]] = {}
         lines = _get(port, "metrics").decode().splitlines()
         # Parsing all histograms would cost more than an idle process does.
         wanted = "\n".join(line for line in lines if line.startswith(("convoy_agents", "convoy_records")))
@@ -60,9 +60,9 @@ def _probe(port: int) -> Probe | None:
                     component, name = sample.labels["engine"].partition(".")[0], "records"
                 else:
                     continue
-                figures = found.setdefault(component, {})
+                figures = by_component.setdefault(component, {})
                 figures[name] = figures.get(name, 0) + int(sample.value)
-        components = {name: Figures(**figures) for name, figures in found.items()}
+        components = {name: Figures(**figures) for name, figures in by_component.items()}
         return Probe(tuple(map(str, health["problems"])), tuple(map(str, health["hanging"])), components)
     except (OSError, HTTPException, ValueError, KeyError, TypeError):
         return None

@@ -36,9 +36,9 @@ class StatusServer:
         age = Gauge("convoy_progress_age_seconds", text, ["component"], registry=registry)
         text = "1 while the component makes progress, else 0"
         healthy = Gauge("convoy_healthy", text, ["component"], registry=registry)
-        for one in components:
-            age.labels(one.name).set_function(partial(_progress_age, one))
-            healthy.labels(one.name).set_function(partial(_is_healthy, one))
+        for component in components:
+            age.labels(component.name).set_function(partial(_progress_age, component))
+            healthy.labels(component.name).set_function(partial(_is_healthy, component))
         handler = type("_Bound", (_Handler,), {"registry": registry, "components": components})
         try:
             self._server = ThreadingHTTPServer((host, port), handler)
@@ -79,8 +79,8 @@ class _Handler(BaseHTTPRequestHandler):
             case "/metrics":
                 self._answer(HTTPStatus.OK, CONTENT_TYPE_LATEST, generate_latest(self.registry))
             case "/healthz" | "/livez":
-                problems = [problem for one in self.components for problem in one.problems()]
-                hanging = [one.name for one in self.components if one.is_hanging]
+                problems = [problem for component in self.components for problem in component.problems()]
+                hanging = [component.name for component in self.components if component.is_hanging]
                 is_bad = hanging if path == "/livez" else problems
                 status = HTTPStatus.SERVICE_UNAVAILABLE if is_bad else HTTPStatus.OK
                 body = {"healthy": not problems, "problems": problems, "hanging": hanging}

@@ -68,8 +68,8 @@ def terminating() -> Iterator[None]:
     also while a broker starts, which has no loop yet. After the first, they are ignored."""
 
     def end(number: int, frame: FrameType | None) -> None:
-        for each in _UNWINDING:
-            signal.signal(each, signal.SIG_IGN)
+        for signal_number in _UNWINDING:
+            signal.signal(signal_number, signal.SIG_IGN)
         raise _Terminated(number)
 
     def repeat_dropped(dropped: "sys.UnraisableHookArgs") -> None:
@@ -78,8 +78,8 @@ def terminating() -> Iterator[None]:
         if not isinstance(dropped.exc_value, _Terminated):
             usual_hook(dropped)
             return
-        for each in _UNWINDING:
-            signal.signal(each, end)
+        for signal_number in _UNWINDING:
+            signal.signal(signal_number, end)
         again = (threading.get_ident(), dropped.exc_value.number)
         threading.Timer(_REPEAT_SECONDS, signal.pthread_kill, again).start()
 

@@ -21,7 +21,10 @@ class TimeAxis:
     def ticks(self) -> list[tuple[float, str]]:
         """Return the positions and labels of a few round times."""
         seconds = (self.end - self.start) / 1000
-        step = next((one for one in _TICK_SECONDS if seconds <= one * _MAX_TICKS), int(seconds / _MAX_TICKS))
+        step = next(
+            (candidate for candidate in _TICK_SECONDS if seconds <= candidate * _MAX_TICKS),
+            int(seconds / _MAX_TICKS),
+        )
         size, unit = (1, "s") if step < 60 else (60, "min") if step < 3_600 else (3_600, "h")
         times = range(0, int(0.93 * seconds) + 1, step)  # the last label needs room
         return [(self.x(self.start + 1000 * at), f"{at // size} {unit}") for at in times]

@@ -33,7 +33,7 @@ def curve_of(campaign: CampaignView, past: TimeAxis, *, has_ended: bool) -> Curv
     axis = TimeAxis(past.start, past.end + round(shown))
     most = max(1, *(point.left for point in campaign.curve))
     steps = (digit * 10**power for power in count() for digit in (1, 2, 5))
-    step: int = next(one for one in steps if most <= one * MAX_LEVELS)
+    step: int = next(candidate for candidate in steps if most <= candidate * MAX_LEVELS)
     top = -(-most // step) * step
 
     def y(left: float) -> float:

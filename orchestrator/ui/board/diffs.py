@@ -119,12 +119,12 @@ def _rows(lines: Iterable[str]) -> Iterator[DiffRow]:
 
 @lru_cache(256)  # a live page is rendered again every second
 def _highlighted(path: str, rows: tuple[DiffRow, ...]) -> Sequence[DiffRow]:
-    found: list[DiffRow] = []
+    highlighted: list[DiffRow] = []
     # The note about a missing final newline stands between the two versions of a line.
     for is_header, group in groupby(rows, key=lambda row: row.text.startswith("@")):
         hunk = list(group)
-        found += hunk if is_header else _highlighted_hunk(hunk, language_of(path))
-    return found
+        highlighted += hunk if is_header else _highlighted_hunk(hunk, language_of(path))
+    return highlighted
 
 
 def _highlighted_hunk(rows: Sequence[DiffRow], language: str) -> Iterator[DiffRow]:
@@ -144,9 +144,9 @@ def _highlighted_hunk(rows: Sequence[DiffRow], language: str) -> Iterator[DiffRo
 
 
 def _path_in(head: str) -> str:
-    if (found := _NEW_NAME.search(head)) is not None:
-        name = _unquoted(found[1])
-        return name if found[0].startswith("rename") else name[2:]
+    if (match := _NEW_NAME.search(head)) is not None:
+        name = _unquoted(match[1])
+        return name if match[0].startswith("rename") else name[2:]
     # Without a rename, both names on the first line are the same, though they may contain spaces.
     names = head.partition("\n")[0].removeprefix("diff --git ")
     return _unquoted(names[len(names) // 2 + 1 :])[2:]

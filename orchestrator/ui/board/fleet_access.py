@@ -63,14 +63,14 @@ class FleetSession:
         Raises:
             Unavailable: Redis can't be reached, or a projection is incomplete.
         """
-        found = []
+        by_projection = []
         for store in self._stores:
             loaded = (await load_live_marks(store, self.fleet.topics.partitions)).values()
-            if any(one.fields[0] is None for one in loaded):
+            if any(partition.fields[0] is None for partition in loaded):
                 remedy = "If this lasts, check that a projector runs: `convoy doctor`"
                 raise self.broker_error or Unavailable("Redis", "the logs are being folded into it", remedy)
-            found.append(tuple((one.owner, one.offset) for one in loaded))
-        return ProjectionOffsets(*found)
+            by_projection.append(tuple((partition.owner, partition.offset) for partition in loaded))
+        return ProjectionOffsets(*by_projection)
 
     @property
     def broker_error(self) -> ConvoyError | None:

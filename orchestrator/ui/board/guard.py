@@ -71,8 +71,8 @@ class Guard:
         return response
 
     def _has_bearer(self, request: web.Request) -> bool:
-        scheme, _, given = request.headers.get("Authorization", "").partition(" ")
-        return scheme.lower() == "bearer" and self.is_token(given)
+        scheme, _, token = request.headers.get("Authorization", "").partition(" ")
+        return scheme.lower() == "bearer" and self.is_token(token)
 
     @property
     def _cookie_name(self) -> str:

@@ -47,8 +47,8 @@ Ranges = Sequence[range]
 @lru_cache(1_024)
 def language_of(path: str) -> str:
     """Return Pygments' name of a file's language; empty if it is unknown."""
-    found = find_lexer_class_for_filename(PurePosixPath(path).name)
-    return found.aliases[0] if found is not None and found.aliases else ""
+    lexer = find_lexer_class_for_filename(PurePosixPath(path).name)
+    return lexer.aliases[0] if lexer is not None and lexer.aliases else ""
 
 
 def lex(lines: Sequence[str], language: str) -> list[Tokens]:

@@ -118,9 +118,9 @@ class _Board:
         try:
             async with self.access.session() as session, scoped(session.fleet) as fleet:
                 self._renderer.redact = fleet.redact
-                given = {**request.query, **request.match_info}
+                parameters = {**request.query, **request.match_info}
                 query = Query(dict(request.query))
-                yield Visit(self._options, session, fleet, await session.offsets(), given, query)
+                yield Visit(self._options, session, fleet, await session.offsets(), parameters, query)
         except ConvoyError:
             raise
         except Exception as error:

@@ -19,12 +19,12 @@ def displayed(text: str, redact: Redact) -> str:
 
 def spelled_out(text: str) -> str:
     """Return a text with escapes in place of its invisible characters."""
-    return _INVISIBLE.sub(lambda found: ascii(found[0])[1:-1], text)
+    return _INVISIBLE.sub(lambda match: ascii(match[0])[1:-1], text)
 
 
 def redacted_lines(text: str, redact: Redact) -> list[str]:
     """Return the lines of a text without secrets. A secret of several lines does not change their number."""
-    lines, redacted = (one.removesuffix("\n").split("\n") for one in (text, redact(text)))
+    lines, redacted = (version.removesuffix("\n").split("\n") for version in (text, redact(text)))
     if len(redacted) != len(lines):
         kept = set(redacted)
         redacted = [line if line in kept else MARK for line in lines]

@@ -188,13 +188,13 @@ def with_fleet(
             the settings say, and Unavailable where Redis failed meanwhile.
     """
 
-    found: list[T] = []  # asyncio.run would make a text of what it returns, twice: a second for 16 MB
+    results: list[T] = []  # asyncio.run would make a text of what it returns, twice: a second for 16 MB
 
     async def run() -> None:
         async with connect(load_settings(), os.environ) as fleet:
             if not prepares:
                 await _check_partitions(fleet)
-            found.append(await work(fleet))
+            results.append(await work(fleet))
 
     try:
         with (
@@ -204,7 +204,7 @@ def with_fleet(
             asyncio.run(run())
     except RedisError as error:
         raise redis_unavailable(error) from error
-    return found[0]
+    return results[0]
 
 
 async def _check_partitions(fleet: Fleet) -> None:
@@ -215,8 +215,8 @@ async def _check_partitions(fleet: Fleet) -> None:
     try:
         await check_partitions(fleet.bus, fleet.topics)
     except Unavailable as away:
-        said = f"{away.service}: {away.reason}"
-        stderr().print(f"Note: CONVOY_PARTITIONS was not checked: {plain(fleet.redact(said))}")
+        cause = f"{away.service}: {away.reason}"
+        stderr().print(f"Note: CONVOY_PARTITIONS was not checked: {plain(fleet.redact(cause))}")
 
 
 def first_line(text: str) -> str:

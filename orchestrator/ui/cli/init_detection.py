@@ -28,8 +28,8 @@ def with_services_and_hooks(
     """
     files = ProjectFiles(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
     services, notes = detect_services(files, directory)
-    taken = {*chosen.services, *(preset_of(name, one) for name, one in chosen.services.items())}
-    services = {name: one for name, one in services.items() if name not in taken}
+    taken = {*chosen.services, *(preset_of(name, service) for name, service in chosen.services.items())}
+    services = {name: service for name, service in services.items() if name not in taken}
     if chosen.hooks and chosen.hooks not in MANAGERS:
         hooks = chosen.hooks
     elif hooks := detect_hooks(files):
@@ -42,7 +42,9 @@ def with_services_and_hooks(
     for note in notes:
         stderr().print(plain(note))
     if trial is not None:
-        services = {name: one for name, one in services.items() if _can_start(name, one, tree, trial)}
+        services = {
+            name: service for name, service in services.items() if _can_start(name, service, tree, trial)
+        }
     return chosen.overridden(services=services | chosen.services, hooks=hooks)
 
 

@@ -73,7 +73,9 @@ def _first_signal() -> Iterator["asyncio.Future[int]"]:
     received: asyncio.Future[int] = loop.create_future()
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     # A signal that is ignored, as under nohup, stays ignored.
-    before = {one: handler for one in numbers if (handler := signal.getsignal(one)) is not signal.SIG_IGN}
+    before = {
+        number: handler for number in numbers if (handler := signal.getsignal(number)) is not signal.SIG_IGN
+    }
 
     def note(number: int) -> None:
         if not received.done():

@@ -89,16 +89,18 @@ class Notifier:
         known, self._facts[job.job_id] = self._facts.get(job.job_id), job.facts
         if known == job.facts or (known is None and job.ended and not is_new):
             return
-        found = [one for one in notifications_of(job) if one.key not in self._sent]
-        self._sent.update(one.key for one in found)
-        if found and sys.stderr.isatty():
+        unsent = [
+            notification for notification in notifications_of(job) if notification.key not in self._sent
+        ]
+        self._sent.update(notification.key for notification in unsent)
+        if unsent and sys.stderr.isatty():
             with suppress(OSError):  # the terminal may be gone
                 # Through the proxy of a live screen, the bell would become an empty line.
                 terminal = getattr(sys.stderr, "rich_proxied_file", sys.stderr)
                 print("\a", end="", file=terminal, flush=True)
         if self._command:
             self._running = [task for task in self._running if not task.done()]
-            self._running += (asyncio.create_task(self._send(one, job)) for one in found)
+            self._running += (asyncio.create_task(self._send(notification, job)) for notification in unsent)
 
     async def finish(self) -> None:
         """Wait for the commands that have not ended."""
@@ -113,8 +115,8 @@ class Notifier:
         }
         async with self._turn:
             if await self._claim(notification.key):
-                given = msgspec.json.encode(values) + b"\n"
-                if failure := await run_command(self._command, given, self._environment):
+                payload = msgspec.json.encode(values) + b"\n"
+                if failure := await run_command(self._command, payload, self._environment):
                     with suppress(OSError, SystemExit):  # rich exits on a broken pipe
                         print_note(self._fleet.redact(f"Warning: {VARIABLE} {failure}"))
 

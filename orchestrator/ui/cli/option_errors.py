@@ -29,19 +29,19 @@ def naming_options(options: object, *, has_job_file: bool) -> Iterator[None]:
     """Reword a `BadInput` about a field that has come from one of these options, or from convoy.toml."""
     try:
         yield
-    except BadInput as bad:
-        if (typed := _as_typed(bad.field, options, has_job_file)) == bad.field:
+    except BadInput as error:
+        if (typed := _as_typed(error.field, options, has_job_file)) == error.field:
             raise
-        remedy = _FIELD_IN_REMEDY.sub(lambda found: _flag(_OPTIONS.get(found[0], found[0])), bad.remedy)
-        raise BadInput(typed, bad.reason, remedy) from bad
+        remedy = _FIELD_IN_REMEDY.sub(lambda match: _flag(_OPTIONS.get(match[0], match[0])), error.remedy)
+        raise BadInput(typed, error.reason, remedy) from error
 
 
 def _as_typed(field: str, options: object, has_job_file: bool) -> str:
     path = _INDEX.sub("", field)
     name = _OPTIONS.get(path, path)
-    if (found := _PULL_REQUEST.fullmatch(path)) is not None:
-        is_given = getattr(getattr(options, "pull_request", None), f"pr_{found[1]}", "")
-        return f"--pr-{found[1]}" if is_given or not has_job_file else field
+    if (match := _PULL_REQUEST.fullmatch(path)) is not None:
+        is_given = getattr(getattr(options, "pull_request", None), f"pr_{match[1]}", "")
+        return f"--pr-{match[1]}" if is_given or not has_job_file else field
     if getattr(options, name, None) not in (None, ""):
         return "--pr" if name == "pull_request" else _flag(name)
     if has_job_file:

@@ -18,7 +18,7 @@ def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
                 values[name] = _take_group(parameter.annotation, values)
         command(*arguments, **values)
 
-    flat = [one for parameter in signature.parameters.values() for one in _flatten(parameter)]
+    flat = [field for parameter in signature.parameters.values() for field in _flatten(parameter)]
     grouped.__signature__ = signature.replace(parameters=flat)  # type: ignore[attr-defined]
     grouped.__annotations__ = {parameter.name: parameter.annotation for parameter in flat}
     return grouped

@@ -77,10 +77,10 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
     control = terminal_control()
     with control.attend(spec) as job:
         job_id, workspace = control.detach(job)
-    looked = job.preview
-    assert looked is not None, "the job is new"
+    job_preview = job.preview
+    assert job_preview is not None, "the job is new"
     if output is Output.JSON:
-        name = workspace or looked.spec.workspace
+        name = workspace or job_preview.spec.workspace
         if not workspace:
             stderr().print(f"Note: the fleet may still choose a later workspace than {name}")
         print_json(
@@ -88,11 +88,11 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
                 "job_id": job_id,
                 "workspace": name,
                 "workspace_is_final": bool(workspace),
-                "tasks": len(looked.tasks),
+                "tasks": len(job_preview.tasks),
             }
         )
     else:
-        _show_submitted(stderr(), looked, job_id, workspace)
+        _show_submitted(stderr(), job_preview, job_id, workspace)
         if FATES[job.fleet_kind] is not Interrupted.GOES_ON:
             stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
         stdout().print(job_id)

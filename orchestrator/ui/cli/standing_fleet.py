@@ -168,7 +168,7 @@ class _StatePrinter:
         self._report_if_up()
 
     def _report_if_up(self) -> None:
-        is_running = all(each.state is State.RUNNING for each in self.children)
+        is_running = all(process.state is State.RUNNING for process in self.children)
         if is_running and self._has_topics and not self._is_up:
             self._is_up = True
             self._print(f"The fleet is up: {len(self.children)} processes. Now: convoy run JOB.yaml")

@@ -200,9 +200,9 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
 
     async def work(fleet: Fleet) -> JobState:
         projection = fleet.jobs()
-        if was_down and not (found := await find_job(projection, job)).ended:
-            reason = f"none is working on job {found.job_id}"
-            raise Unavailable("fleet", reason, f"Continue it: convoy retry {found.job_id}")
+        if was_down and not (state := await find_job(projection, job)).ended:
+            reason = f"none is working on job {state.job_id}"
+            raise Unavailable("fleet", reason, f"Continue it: convoy retry {state.job_id}")
         # One that was submitted a moment ago may not have reached the projection.
         whole = job if job is not None and len(job) == ID_LENGTH else ""
         job_id = whole or (await find_job(projection, job)).job_id

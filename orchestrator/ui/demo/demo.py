@@ -86,14 +86,14 @@ def demo(
         console.print("Downloading docutils 0.16, and making it a git repository …")
         job = _prepare(home)
         connection = bring_up(settings, FORCES[broker], partial(console.print, soft_wrap=True), stack)
-        looked = preview(load(job), roles_of(settings), settings.cache)
-        roles = {role for stage in _stages(looked) for role in stage}
+        job_preview = preview(load(job), roles_of(settings), settings.cache)
+        roles = {role for stage in _stages(job_preview) for role in stage}
         services = fleet_services(settings.data.resolve(), sorted(roles), 1)
         has_mock = connection.embedded and broker is BrokerChoice.AUTO
         lacking = partial(lacks, _sandbox_problem(), no_kafka=has_mock)
         board = stack.enter_context(passing_board(settings_at(settings, connection), _refuse_job))
         console.print(f"Watch it in a browser: {board.to()}", soft_wrap=True)
-        done = asyncio.run(_run(settings, connection, services, looked, console, lacking))
+        done = asyncio.run(_run(settings, connection, services, job_preview, console, lacking))
     raise typer.Exit(done)
 
 
@@ -216,12 +216,12 @@ async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
     if console.is_interactive:
         with live_screen(console) as live:
             return await follow(fleet, job_id, lambda _, view: live.show(view), is_live=True)
-    said = 0.0
+    printed_at = 0.0
 
     def show(before: JobView | None, view: JobView) -> None:
-        nonlocal said
-        if time.monotonic() - said >= LINE_SECONDS:
-            said = time.monotonic()
+        nonlocal printed_at
+        if time.monotonic() - printed_at >= LINE_SECONDS:
+            printed_at = time.monotonic()
             console.print(f"  {headline(view, goals_of(view), now_ms(), console.width)}", soft_wrap=True)
 
     return await follow(fleet, job_id, show)

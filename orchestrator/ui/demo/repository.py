@@ -45,9 +45,9 @@ def download(requirements: Path, directory: Path) -> Path:
         ) from late
     wheel = _wheel(directory, hashes[0])
     if done.status or wheel is None:
-        said = done.printed.strip()[-1_000:]
+        output = done.printed.strip()[-1_000:]
         raise Unavailable(
-            "package index", said or "pip got another file", "Check the network, and pip's index"
+            "package index", output or "pip got another file", "Check the network, and pip's index"
         )
     return wheel
 
@@ -87,21 +87,21 @@ def make_repository(wheel: Path, directory: Path) -> str:
 def uncompilable(repository: Path, commit: str) -> list[str]:
     """Return every Python file of a commit that does not compile, with the reason."""
     repo = pygit2.Repository(str(repository))
-    found = []
+    failures = []
     for path, content in _files(repo, repo[commit].peel(pygit2.Tree), ""):
         try:
             compile(content, path, "exec", dont_inherit=True)
         except (SyntaxError, ValueError) as error:
-            found.append(f"{path}: {error}")
-    return found
+            failures.append(f"{path}: {error}")
+    return failures
 
 
 def _files(repo: pygit2.Repository, tree: pygit2.Tree, above: str) -> "list[tuple[str, bytes]]":
-    found = []
+    files = []
     for entry in tree:
         path = f"{above}{entry.name}"
         if isinstance(entry, pygit2.Tree):
-            found += _files(repo, entry, f"{path}/")
+            files += _files(repo, entry, f"{path}/")
         elif isinstance(entry, pygit2.Blob) and path.endswith(".py"):
-            found.append((path, entry.data))
-    return found
+            files.append((path, entry.data))
+    return files

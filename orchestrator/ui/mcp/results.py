@@ -70,16 +70,16 @@ class ToolResults:
         """Format a list of jobs, and the launches that have not led to one."""
         cut: list[str] = []
         jobs = [
-            {"job": one.job_id, "status": one.status, "title": self._text(one.title)}
-            | ({"needs_user": True} if one.requests else {})
-            for one in _page(reports, offset, "jobs", cut)
+            {"job": report.job_id, "status": report.status, "title": self._text(report.title)}
+            | ({"needs_user": True} if report.requests else {})
+            for report in _page(reports, offset, "jobs", cut)
         ]
         others = [
             {
-                "job": one.job_id,
-                "status": self._text(one.failure.reason if one.failure else "starting", TEXT_BYTES),
+                "job": launch.job_id,
+                "status": self._text(launch.failure.reason if launch.failure else "starting", TEXT_BYTES),
             }
-            for one in _first(launches, "jobs that have not started", cut)
+            for launch in _first(launches, "jobs that have not started", cut)
         ]
         return _result({"jobs": len(reports), "cut": cut}, {"not_started": others, "jobs": jobs})
 
@@ -90,30 +90,34 @@ class ToolResults:
         data = {
             "reason": self._text(report.reason, TEXT_BYTES),
             "questions": [
-                {"task": one.task_id[:SHORT_ID], "text": self._text(one.text, TEXT_BYTES)}
-                for one in _first(report.questions, "questions", cut)
+                {"task": question.task_id[:SHORT_ID], "text": self._text(question.text, TEXT_BYTES)}
+                for question in _first(report.questions, "questions", cut)
             ],
             "split_votes": [
                 {
-                    "task": one.task_id[:SHORT_ID],
-                    "about": self._text(one.path or one.goal),
-                    "votes": [self._text(str(vote)) for vote in _first(one.ballots, "votes of a task", cut)],
+                    "task": decision.task_id[:SHORT_ID],
+                    "about": self._text(decision.path or decision.goal),
+                    "votes": [
+                        self._text(str(vote)) for vote in _first(decision.ballots, "votes of a task", cut)
+                    ],
                 }
-                for one in _first(report.decisions, "split votes", cut)
+                for decision in _first(report.decisions, "split votes", cut)
             ],
             "conflicts": [task_id[:SHORT_ID] for task_id in _first(report.conflicts, "conflicts", cut)],
             "campaign": report.campaign and self._campaign(report.campaign, cut),
             "goals": [
                 {
-                    "task": one.task_id[:SHORT_ID],
-                    "title": self._text(one.title),
-                    "state": self._text(one.reason),
+                    "task": goal.task_id[:SHORT_ID],
+                    "title": self._text(goal.title),
+                    "state": self._text(goal.reason),
                 }
-                | ({"answer": self._text(one.answer)} if one.answer else {})
-                for one in _page(goals, offset, "goals", cut)
+                | ({"answer": self._text(goal.answer)} if goal.answer else {})
+                for goal in _page(goals, offset, "goals", cut)
             ],
-            "warnings": [self._text(one, TEXT_BYTES) for one in _first(report.warnings, "warnings", cut)],
-            "notes": [self._text(one, 2 * LINE_BYTES) for one in _first(notes, "notes", cut, GOALS)],
+            "warnings": [
+                self._text(warning, TEXT_BYTES) for warning in _first(report.warnings, "warnings", cut)
+            ],
+            "notes": [self._text(note, 2 * LINE_BYTES) for note in _first(notes, "notes", cut, GOALS)],
         }
         states = [goal.state for goal in goals]
         own = {
@@ -135,25 +139,25 @@ class ToolResults:
         Raises:
             BadInput: the job has no such task, or several.
         """
-        found: dict[str, Json] = {}
+        by_task: dict[str, Json] = {}
         for goal in report.goals:
             texts = {
                 "title": self._text(goal.title, TEXT_BYTES),
                 "state": self._text(goal.reason, TEXT_BYTES),
             }
-            found[goal.task_id] = texts | {"answer": self._text(goal.answer, FULL_BYTES)}
-        for one in report.questions:
+            by_task[goal.task_id] = texts | {"answer": self._text(goal.answer, FULL_BYTES)}
+        for question in report.questions:
             asked = {
-                "preamble": self._text(one.preamble, FULL_BYTES // 4),
-                "question": self._text(one.text, FULL_BYTES),
+                "preamble": self._text(question.preamble, FULL_BYTES // 4),
+                "question": self._text(question.text, FULL_BYTES),
             }
-            found.setdefault(one.task_id, {}).update(asked)
+            by_task.setdefault(question.task_id, {}).update(asked)
         for decision in report.decisions:
             size = FULL_BYTES // max(1, len(decision.ballots))
-            found[decision.task_id] = {"votes": [self._text(str(vote), size) for vote in decision.ballots]}
-        if len(ids := [task_id for task_id in found if task_id.startswith(wanted)]) != 1:
+            by_task[decision.task_id] = {"votes": [self._text(str(vote), size) for vote in decision.ballots]}
+        if len(ids := [task_id for task_id in by_task if task_id.startswith(wanted)]) != 1:
             raise BadInput("task", f"{len(ids)} tasks of this job begin with {wanted!r}", "See its status")
-        return _result({"job": report.job_id, "task": ids[0]}, found[ids[0]])
+        return _result({"job": report.job_id, "task": ids[0]}, by_task[ids[0]])
 
     def diff(self, diff: JobDiff, offset: int) -> Json:
         """Format a patch from the byte `offset` on, up to the end of a line if it is too long."""
@@ -197,8 +201,8 @@ class ToolResults:
             "silenced": campaign.silenced_count,
             "resisting": campaign.resisting,
             "resisted": [
-                self._text(f"{one.problem}: {one.reason}")
-                for one in _first(campaign.resisted, "resisting problems", cut)
+                self._text(f"{resisted.problem}: {resisted.reason}")
+                for resisted in _first(campaign.resisted, "resisting problems", cut)
             ],
         }
 
@@ -211,7 +215,7 @@ class ToolResults:
 
 def _result(own: Json, data: Json) -> Json:
     own, data = (
-        {key: value for key, value in one.items() if value not in ("", [], None)} for one in (own, data)
+        {key: value for key, value in part.items() if value not in ("", [], None)} for part in (own, data)
     )
     return own | {"notice": NOTICE, "data": data} if data else own
 

@@ -91,10 +91,10 @@ async def change_at(workspaces: Workspaces, workspace: str, at: str | None) -> i
             raise BadInput("--at", reason, "Leave --at out for the present")
         return int(at)
     try:
-        given = datetime.fromisoformat(at.removesuffix(" UTC"))
+        moment = datetime.fromisoformat(at.removesuffix(" UTC"))
         # As `convoy log` and `convoy why` print it: in UTC, and a second includes the changes made in it.
-        until = int((given if given.tzinfo else given.replace(tzinfo=UTC)).timestamp() * 1000)
-        until += 0 if given.microsecond else 999
+        until = int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000)
+        until += 0 if moment.microsecond else 999
     except (ValueError, OverflowError, OSError):
         remedy = "Give the number of a change, or a time such as 2026-03-01T14:30"
         raise BadInput("--at", f"{at!a} is neither a change nor a time", remedy) from None
@@ -111,10 +111,10 @@ async def versions_of(fleet: Fleet, workspace: str, path: str, at: int | None) -
     if not any(file.entry for file in versions):
         remedy = "Write its path from the root of the repository, as `git ls-files --full-name` does"
         raise BadInput("FILE", f"workspace {workspace} has no {path}", remedy)
-    found = [file for file in versions if at is None or file.change <= at]
-    if not any(file.entry for file in found):
+    selected = [file for file in versions if at is None or file.change <= at]
+    if not any(file.entry for file in selected):
         raise BadInput("FILE", f"workspace {workspace} has no {path} at change {at}", _SEE_LOG)
-    return found
+    return selected
 
 
 async def with_contents(fleet: Fleet, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
@@ -129,10 +129,10 @@ async def with_contents(fleet: Fleet, workspace: str, files: Sequence[SeenFile])
 
 async def events_of(log: LogReader, workspace: str, path: str) -> Sequence[Event]:
     """Return the events of a file in their order, each once."""
-    found: dict[str, Event] = {}
+    by_id: dict[str, Event] = {}
     async for _, event in log.of_key(log.topics.events, file_key(workspace, path), Event):
-        found.setdefault(event.event_id, event)
-    return sorted(found.values(), key=lambda event: event.proposal)
+        by_id.setdefault(event.event_id, event)
+    return sorted(by_id.values(), key=lambda event: event.proposal)
 
 
 # Causes ---------------------------------------------------------------------------------------------

@@ -14,10 +14,10 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 async def show(visit: Visit) -> PageView:
     """Read the page of a change."""
     fleet, workspace, number = visit.fleet, visit.given["workspace"], visit.number("change")
-    found = await fleet.workspaces().changes(workspace, max(0, number - 1), number)
-    if not found:
+    changes = await fleet.workspaces().changes(workspace, max(0, number - 1), number)
+    if not changes:
         raise NotFound("change", f"workspace {workspace!r} has no change {number}", "A job's page lists them")
-    (change,) = found
+    (change,) = changes
 
     async def read_usage() -> Usage | None:
         record = await fleet.records().proposal(workspace, change.offset)

@@ -59,7 +59,7 @@ async def show(visit: Visit) -> PageView:
         "state": tasks.get(conflict.task_id),
         "ours": [(change, tasks.get(change.task_id)) for change in changes],
         "clashes": clashes,
-        "can_edit": bool(clashes) and not any(one.obstacle for one in clashes),
+        "can_edit": bool(clashes) and not any(clash.obstacle for clash in clashes),
         "version": version_of(opened),
     }
     return PageView("conflict.html", "Conflict", values)

@@ -51,8 +51,10 @@ class DiffSection:
     def commented(self) -> tuple[FileDiff, DiffRow] | None:
         """The line that the URL opens a comment on."""
         anchor, _, key = self.query.values.get("comment", "").partition("-")
-        files = (one for one in self.shown if anchor and self.anchor(one.file) == anchor)
-        return next(((one.file, row) for one in files for row in one.rows or () if row.key == key), None)
+        files = (shown for shown in self.shown if anchor and self.anchor(shown.file) == anchor)
+        return next(
+            ((shown.file, row) for shown in files for row in shown.rows or () if row.key == key), None
+        )
 
 
 def recipient_of(job: JobState, state: TaskState) -> Recipient | None:

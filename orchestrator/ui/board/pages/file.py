@@ -34,8 +34,8 @@ async def show(visit: Visit) -> PageView:
         versions = await versions_of(
             fleet, workspace, path, await change_at(workspaces, workspace, visit.given.get("at"))
         )
-    except BadInput as bad:
-        raise NotFound("file", bad.reason, "The page of a change lists its files") from bad
+    except BadInput as error:
+        raise NotFound("file", error.reason, "The page of a change lists its files") from error
     last, chosen = versions[-1].change, visit.number("line")
     lines = await visit.from_log(
         ("file", workspace, path), last, partial(_read_lines, visit, workspace, versions)

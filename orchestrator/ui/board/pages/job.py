@@ -113,7 +113,9 @@ def _last_green(job: JobState, gate: GateState | None) -> int:
     if gate is not None:
         return -1 if gate.green is None else gate.green - (not gate.is_green_at(gate.green))
     results = (state.result for state in job.tasks.values())
-    return max((one.snapshot for one in results if isinstance(one, Checked) and one.passed), default=-1)
+    return max(
+        (result.snapshot for result in results if isinstance(result, Checked) and result.passed), default=-1
+    )
 
 
 def _landing_times(view: JobView, changes: Sequence[Change]) -> Mapping[int, int]:
@@ -134,4 +136,4 @@ def _shared_files(view: JobView, changes: Sequence[Change]) -> list[tuple[str, b
             for path in {*state.changed, *named, *(activity.files if activity else ())}:
                 tasks.setdefault(path, []).append(state)
     shared = [(path, path in landed, states) for path, states in tasks.items() if len(states) > 1]
-    return sorted(shared, key=lambda one: (not one[1], -len(one[2]), one[0]))
+    return sorted(shared, key=lambda row: (not row[1], -len(row[2]), row[0]))

@@ -36,7 +36,7 @@ class TimelineLane:
     @property
     def usd(self) -> float:
         """The cost of its task, and of the helpers that have no rows."""
-        return self.task.usd + (0 if self.is_unfolded else sum(one.usd for one in self.helpers))
+        return self.task.usd + (0 if self.is_unfolded else sum(helper.usd for helper in self.helpers))
 
     @property
     def status(self) -> str:

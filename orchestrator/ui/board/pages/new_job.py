@@ -32,8 +32,8 @@ async def show(visit: Visit) -> PageView:
         file, start, defaults = await asyncio.to_thread(
             read_project, Path.cwd(), fleet.cache, warnings.append, include_uncommitted=False
         )
-    except BadInput as bad:
-        values = {"obstacle": str(bad)}
+    except BadInput as error:
+        values = {"obstacle": str(error)}
     else:
         agents = [
             name for name, role in fleet.roles.items() if not role.needs_path and role.kind is RoleKind.EDIT

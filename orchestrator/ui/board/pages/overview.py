@@ -22,7 +22,7 @@ async def show(visit: Visit) -> PageView:
     jobs, fleet = await visit.jobs(), visit.fleet
     continued, since = continuations(jobs), fleet.now() - RECENT_MS
     recent = [job for job in jobs if job.spec and (not job.ended or job.updated_at > since)]
-    needs = [found for job in recent if (found := await read_attention(fleet, job, continued))]
+    needs = [attention for job in recent if (attention := await read_attention(fleet, job, continued))]
     conflicts = await visit.session.cached(
         "conflicts", visit.offsets.workspaces, partial(conflicts_without_job, fleet)
     )
@@ -32,7 +32,7 @@ async def show(visit: Visit) -> PageView:
     shown = families[paged.first : paged.end]
     read_undone = partial(_read_undone, visit, [job for family in shown for job in family])
     values = {
-        "needs": sorted(needs, key=lambda one: one.job.ended),
+        "needs": sorted(needs, key=lambda attention: attention.job.ended),
         "other_conflicts": conflicts,
         "count": count,
         "max_failed": MAX_FAILED,
@@ -51,10 +51,10 @@ async def _read_undone(visit: Visit, jobs: Sequence[JobState]) -> Mapping[str, s
     for job in jobs:
         if job.ended and job.spec is not None and job.tally.changes:
             starts[job.spec.workspace] = min(job.since, starts.get(job.spec.workspace, job.since))
-    found = {}
+    statuses = {}
     for workspace, since in starts.items():
         changes = await visit.fleet.workspaces().changes(workspace, since)
         for job_id in {change.reverts for change in changes if change.reverts}:
             if (undone := undone_files(job_id, changes)) is not None:
-                found[job_id] = undone.status
-    return found
+                statuses[job_id] = undone.status
+    return statuses

@@ -53,36 +53,38 @@ class ShownResult:
 async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     """Return the result of a job; None if nothing has landed."""
     read = partial(read_job_changes, visit.fleet, job)
-    found = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
-    if found.workspace is None or not found.own:
+    changes = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
+    if changes.workspace is None or not changes.own:
         return None
-    unread, loaded, own = "", None, found.own
+    unread, loaded, own = "", None, changes.own
     patience = PATIENCE_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
     try:
-        version = own[-1].number, tuple(found.notes)
+        version = own[-1].number, tuple(changes.notes)
         loaded = await visit.session.cached_slowly(
-            ("result", job.job_id), version, partial(_read_diff, found), patience
+            ("result", job.job_id), version, partial(_read_diff, changes), patience
         )
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
-    files, notes = loaded or ([], found.notes)
-    diff, published = diff_section(visit, "result", files), found.workspace.published
+    files, notes = loaded or ([], changes.notes)
+    diff, published = diff_section(visit, "result", files), changes.workspace.published
     may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
     return ShownResult(
         diff=diff,
         is_reading=loaded is None and not unread,
         unread=unread,
         notes=notes,
-        weakening=[state for one in found.jobs for state in JobView(one).weakening_tasks],
+        weakening=[state for member in changes.jobs for state in JobView(member).weakening_tasks],
         undone={
-            one.job_id: undone for one in found.jobs if (undone := undone_files(one.job_id, found.changes))
+            member.job_id: undone
+            for member in changes.jobs
+            if (undone := undone_files(member.job_id, changes.changes))
         },
-        jobs=len(found.jobs),
-        is_settled=all(one.ended for one in found.jobs),
-        branch=found.workspace.base.branch,
+        jobs=len(changes.jobs),
+        is_settled=all(member.ended for member in changes.jobs),
+        branch=changes.workspace.base.branch,
         pull_request=published.pull_request if published else None,
-        target=await asyncio.to_thread(find_apply_target, found, visit.fleet.cache) if may_apply else None,
-        recipient=await _read_recipient(visit, found, diff),
+        target=await asyncio.to_thread(find_apply_target, changes, visit.fleet.cache) if may_apply else None,
+        recipient=await _read_recipient(visit, changes, diff),
     )
 
 

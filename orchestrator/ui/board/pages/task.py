@@ -51,7 +51,7 @@ async def show(visit: Visit) -> PageView:
         visit.offsets.results[partition_of(task.task_id, fleet.topics.partitions)],
     )
     lane = await read_lane(visit, view, state)
-    decision = next((one for one in view.decisions if _is_about(job, one, state)), None)
+    decision = next((candidate for candidate in view.decisions if _is_about(job, candidate, state)), None)
     unread, diffs, outputs = (
         "",
         list[tuple[str, int, Sequence[FileDiff]]](),
@@ -127,7 +127,7 @@ async def _read_diffs(
     visit: Visit, job: JobState, state: TaskState, decision: OpenDecision | None, version: object
 ) -> list[tuple[str, int, Sequence[FileDiff]]]:
     """Return the diffs of a task's draft and changes: a title, the change's number or 0, and the files."""
-    task, found = state.task, list[tuple[str, int, Sequence[FileDiff]]]()
+    task, diffs = state.task, list[tuple[str, int, Sequence[FileDiff]]]()
     # A person decides on what the reviewers saw, which may hold more than the author's draft.
     source = job.tasks[decision.task_id] if decision else state
     is_review = source.task.review is not None
@@ -136,7 +136,7 @@ async def _read_diffs(
             ("draft", source.task.task_id), version, partial(_read_draft, visit, source)
         )
         if files:
-            found.append(("The change under review" if is_review else "Draft", 0, files))
+            diffs.append(("The change under review" if is_review else "Draft", 0, files))
     changes = (
         await visit.fleet.workspaces().changes(task.workspace, job.since, state.change)
         if state.changed
@@ -144,10 +144,10 @@ async def _read_diffs(
     )
     for change in reversed(changes):
         if change.task_id == task.task_id:
-            found.append(
+            diffs.append(
                 (f"Change {change.number}", change.number, await read_diff(visit, task.workspace, change))
             )
-    return found
+    return diffs
 
 
 async def _read_draft(visit: Visit, state: TaskState) -> Sequence[FileDiff]:
@@ -161,10 +161,10 @@ async def _read_draft(visit: Visit, state: TaskState) -> Sequence[FileDiff]:
 
 async def _read_outputs(visit: Visit, task: Task) -> list[tuple[int, LoggedRun, bool]]:
     """Return each run, the latest first: its round, the run with the end of its output, whether it is cut."""
-    records, found = visit.fleet.records(), []
+    records, outputs = visit.fleet.records(), []
     for round_ in range(task.round, 0, -1):
         text = visit.fleet.redact(terminal_text(await read_output(records, task.task_id, round_)))
         for run in runs_in(text):
             end = last_lines(run.output, MAX_OUTPUT_CHARS)
-            found.append((round_, replace(run, output=end), len(run.output) > MAX_OUTPUT_CHARS))
-    return found
+            outputs.append((round_, replace(run, output=end), len(run.output) > MAX_OUTPUT_CHARS))
+    return outputs

@@ -39,11 +39,11 @@ def acl(
     """
     settings = load_settings()
     topics = Topics(settings.prefix, settings.partitions)
-    found = grants(topics, roles_of(settings), processes or (), principal)
+    needed = grants(topics, roles_of(settings), processes or (), principal)
     if output is Output.JSON:
-        print_json(found)
+        print_json(needed)
         return
-    for grant in found:
+    for grant in needed:
         stdout().print(f"# {grant.process}")
         for options in commands(grant):
             stdout().print(f"{TOOL} {plain(options)}", soft_wrap=True)

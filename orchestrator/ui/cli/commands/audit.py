@@ -58,7 +58,7 @@ async def _others_than(fleet: Fleet, wanted: str) -> set[str]:
     """Return the jobs and workspaces that the audit of one job is not about."""
     warn_deprecated("convoy audit JOB")
     job = await find_job(fleet.jobs(), wanted)
-    known = {*await fleet.workspaces().names(), *(one.job_id for one in await fleet.jobs().jobs())}
+    known = {*await fleet.workspaces().names(), *(job.job_id for job in await fleet.jobs().jobs())}
     return known - {job.job_id, job.spec.workspace if job.spec else ""}
 
 
@@ -100,7 +100,7 @@ def show(report: Report) -> None:
         return
     total = report.found.total()
     console.print(f"\n{total} differences:")
-    for one in report.kept[:SHOWN]:
-        console.print(plain(f"  {one.check}  {one.where}: {one.what}"), soft_wrap=True)
+    for difference in report.kept[:SHOWN]:
+        console.print(plain(f"  {difference.check}  {difference.where}: {difference.what}"), soft_wrap=True)
     if total > SHOWN:
         console.print(f"  … and {total - SHOWN} more; -o json lists the first {len(report.kept)}")

@@ -63,16 +63,21 @@ def clean(
     if output is Output.JSON:
         print_json(
             [
-                {"name": part.name, "paths": list(map(str, part.paths)), "removed_bytes": gone, "bytes": left}
-                for part, gone, left in rows
+                {
+                    "name": part.name,
+                    "paths": list(map(str, part.paths)),
+                    "removed_bytes": freed,
+                    "bytes": left,
+                }
+                for part, freed, left in rows
             ]
         )
         return
     print_table(
         ("what", "takes", "removed", "where"),
         [
-            (one.name, decimal(left), decimal(gone), ", ".join(map(str, one.paths)))
-            for one, gone, left in rows
+            (part.name, decimal(left), decimal(freed), ", ".join(map(str, part.paths)))
+            for part, freed, left in rows
         ],
     )
     if after[0] and not history:

@@ -62,22 +62,22 @@ def list_conflicts(output: OutputOption = Output.TEXT) -> None:
     convoy conflicts list
     ```
     """
-    found = with_fleet(open_conflicts)
+    conflicts = with_fleet(open_conflicts)
     if output is Output.JSON:
-        print_json([conflict_json(conflict) for conflict in found])
+        print_json([conflict_json(conflict) for conflict in conflicts])
         return
-    if not found:
+    if not conflicts:
         stdout().print("No conflict waits for a person.")
         return
     rows = [
         (
-            one.task_id[:SHORT_ID],
-            one.workspace,
-            plain(files_of(one)),
-            when(one.deadline) if one.deadline else "-",
-            plain(first_line(one.reason)),
+            conflict.task_id[:SHORT_ID],
+            conflict.workspace,
+            plain(files_of(conflict)),
+            when(conflict.deadline) if conflict.deadline else "-",
+            plain(first_line(conflict.reason)),
         )
-        for one in found
+        for conflict in conflicts
     ]
     print_table(("task", "workspace", "file", "until", "reason"), rows)
 
@@ -192,8 +192,10 @@ def _with_conflict(
     """Find a conflict, read it, and do something with it."""
 
     async def run(fleet: Fleet) -> T:
-        found = [one for one in await open_conflicts(fleet) if workspace in (None, one.workspace)]
-        chosen = find_conflict(found, wanted)
+        conflicts = [
+            conflict for conflict in await open_conflicts(fleet) if workspace in (None, conflict.workspace)
+        ]
+        chosen = find_conflict(conflicts, wanted)
         return await work(fleet, await load_conflict(reader_of(fleet), fleet, chosen))
 
     return with_fleet(run, writes=True)

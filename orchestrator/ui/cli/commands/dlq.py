@@ -36,20 +36,22 @@ def list_letters(
     convoy dlq list -o json
     ```
     """
-    found = [each for each in with_fleet(letters).values() if everything or not each.retried_to]
+    listed = [letter for letter in with_fleet(letters).values() if everything or not letter.retried_to]
     if output is Output.JSON:
-        print_json([as_json(each) for each in found])
+        print_json([as_json(letter) for letter in listed])
         return
-    if not found:
+    if not listed:
         stdout().print("No dead letters.")
         return
     rows = []
-    for each in found:
-        told = each.told
-        when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(told.timestamp / 1000))
-        origin = f"{told.topic}/{told.partition}/{told.offset}"
-        back = "put back" if each.retried_to else ""
-        rows.append((each.id, origin, told.reason, str(told.attempts), when, plain(each.key), back))
+    for dead in listed:
+        dead_letter = dead.told
+        when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(dead_letter.timestamp / 1000))
+        origin = f"{dead_letter.topic}/{dead_letter.partition}/{dead_letter.offset}"
+        back = "put back" if dead.retried_to else ""
+        rows.append(
+            (dead.id, origin, dead_letter.reason, str(dead_letter.attempts), when, plain(dead.key), back)
+        )
     print_table(("id", "from", "reason", "attempts", "when", "key", ""), rows)
 
 
@@ -65,24 +67,24 @@ def show_letter(
     convoy dlq show 3/17 --raw > record.bin
     ```
     """
-    found = pick(with_fleet(letters), [letter])[0]
+    chosen = pick(with_fleet(letters), [letter])[0]
     if raw:
-        sys.stdout.buffer.write(found.value)
+        sys.stdout.buffer.write(chosen.value)
         return
     if output is Output.JSON:
-        print_json(as_json(found) | {"value": found.value})
+        print_json(as_json(chosen) | {"value": chosen.value})
         return
-    told, console = found.told, stdout()
+    dead_letter, console = chosen.told, stdout()
     for name, value in (
-        ("from", f"{told.topic}/{told.partition}, offset {told.offset}"),
-        ("key", found.key),
-        ("reason", told.reason),
-        ("detail", told.detail),
-        ("attempts", str(told.attempts)),
-        ("given up by", told.service),
-        ("put back to", found.retried_to),
-        ("bytes", f"{len(found.value)}, as Python shows them:"),
-        ("", repr(found.value[:SHOWN_BYTES])),
+        ("from", f"{dead_letter.topic}/{dead_letter.partition}, offset {dead_letter.offset}"),
+        ("key", chosen.key),
+        ("reason", dead_letter.reason),
+        ("detail", dead_letter.detail),
+        ("attempts", str(dead_letter.attempts)),
+        ("given up by", dead_letter.service),
+        ("put back to", chosen.retried_to),
+        ("bytes", f"{len(chosen.value)}, as Python shows them:"),
+        ("", repr(chosen.value[:SHOWN_BYTES])),
     ):
         if value:
             console.print(f"{name:<13}{plain(value)}", soft_wrap=True)
@@ -106,16 +108,16 @@ def retry_letters(
         raise BadInput("ID", "give ids or --all, one of them", "`convoy dlq list` shows the ids")
 
     async def work(fleet: Fleet) -> Sequence[Letter]:
-        found = await letters(fleet)
-        wanted = pick(found, chosen) if chosen else [x for x in found.values() if not x.retried_to]
+        by_id = await letters(fleet)
+        wanted = pick(by_id, chosen) if chosen else [x for x in by_id.values() if not x.retried_to]
         await retry(fleet, wanted)
         return wanted
 
     done = with_fleet(work)
     if not done:
         stderr().print("There is nothing to put back: all dead letters were, or there are none.")
-    for each in done:
-        stdout().print(f"{each.id} is back on {each.told.topic}/{each.told.partition}")
+    for letter in done:
+        stdout().print(f"{letter.id} is back on {letter.told.topic}/{letter.told.partition}")
 
 
 def skip_record(
@@ -144,10 +146,12 @@ def pick(found: Mapping[str, Letter], wanted: Sequence[str]) -> list[Letter]:
     Raises:
         BadInput: there is no such letter.
     """
-    for each in wanted:
-        if each not in found:
-            raise BadInput("ID", f"there is no dead letter {each!r}", "`convoy dlq list --all` shows them")
-    return [found[each] for each in wanted]
+    for letter_id in wanted:
+        if letter_id not in found:
+            raise BadInput(
+                "ID", f"there is no dead letter {letter_id!r}", "`convoy dlq list --all` shows them"
+            )
+    return [found[letter_id] for letter_id in wanted]
 
 
 def as_json(letter: Letter) -> dict[str, object]:

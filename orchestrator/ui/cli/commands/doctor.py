@@ -39,17 +39,17 @@ def doctor(
     convoy doctor -o json | jq '.[] | select(.grade == "bad")'
     ```
     """
-    found = asyncio.run(examine(load_settings(), os.environ, processes or (), calls_models=call_models))
+    findings = asyncio.run(examine(load_settings(), os.environ, processes or (), calls_models=call_models))
     if output is Output.JSON:
-        print_json(found)
+        print_json(findings)
     else:
         console = stdout()
-        for finding in found:
+        for finding in findings:
             line = f"{MARKS[finding.grade]:<5}{finding.what:<13} {plain(finding.says)}"
             console.print(line, style=STYLES[finding.grade], soft_wrap=True)
             if finding.remedy:
                 console.print(f"{'':<19}→ {plain(finding.remedy)}", soft_wrap=True)
-    if any(finding.grade is Grade.BAD for finding in found):
+    if any(finding.grade is Grade.BAD for finding in findings):
         raise typer.Exit(1)
 
 

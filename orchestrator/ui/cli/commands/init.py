@@ -84,11 +84,11 @@ def init(
     agents = tuple(agent or [_choose_agent(settings, roles)])
     budget = _choose_budget(agents, budget, roles)
     tree = local_tree(settings, start.repository, start.ref)
-    found = _UNKNOWN
+    detected = _UNKNOWN
     if prepare is None or check is None:
-        found = _detect(tree, start.directory, is_needed=prepare is None and check is None)
+        detected = _detect(tree, start.directory, is_needed=prepare is None and check is None)
     replaced = _read_replaced(path)
-    chosen = JobDefaults(prepare=found.prepare, check=found.check).overridden(
+    chosen = JobDefaults(prepare=detected.prepare, check=detected.check).overridden(
         agent=agents if len(agents) > 1 else agents[0],
         prepare=prepare,
         check=check,
@@ -111,9 +111,9 @@ def init(
             "Warning: there is no check, so the work of agents is not tested. Set one with --check"
         )
     without_report = chosen
-    if check is None and check_report is None and found.reporting is not None:
+    if check is None and check_report is None and detected.reporting is not None:
         without_report = chosen.overridden(recheck="")
-        chosen = _with_report(chosen, found.reporting).overridden(recheck=recheck)
+        chosen = _with_report(chosen, detected.reporting).overridden(recheck=recheck)
     check_reporting(chosen.check, chosen.check_report, chosen.recheck, start.directory)
     if not no_preflight and (chosen.prepare or chosen.check or chosen.services or chosen.hooks):
         chosen = _try_commands(settings, tree, start.directory, chosen, without_report)
@@ -142,8 +142,8 @@ def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:
     for role in (role for role in roles.values() if not role.needs_path):
         try:
             check_declared(role, credentials)
-        except BadInput as bad:
-            unusable[role.name] = bad
+        except BadInput as error:
+            unusable[role.name] = error
         else:
             return role.name
     if not unusable:
@@ -159,11 +159,11 @@ def _choose_budget(agents: tuple[str, ...], given: float | None, roles: Mapping[
     def problem(usd: float) -> BadInput | None:
         return next(problems(spec_of_goals(Path.cwd(), ["goal"] * len(agents), agents, usd=usd), roles), None)
 
-    if (bad := problem(0)) is not None:
-        raise BadInput("--agent", bad.reason, bad.remedy)
+    if (error := problem(0)) is not None:
+        raise BadInput("--agent", error.reason, error.remedy)
     budget = DEFAULT_BUDGET if given is None else given
-    if (bad := problem(budget)) is not None:
-        raise BadInput("--budget", bad.reason, bad.remedy)
+    if (error := problem(budget)) is not None:
+        raise BadInput("--budget", error.reason, error.remedy)
     return budget
 
 

@@ -59,21 +59,21 @@ def state(
         last = (await versions_of(fleet, where, path, number))[-1]
         return where, (await with_contents(fleet, where, [last]))[0]
 
-    where, found = with_fleet(work)
+    where, version = with_fleet(work)
     if output is Output.JSON:
-        print_json({"workspace": where, **state_json(found)})
+        print_json({"workspace": where, **state_json(version)})
         return
-    if found.content is None and raw:
-        reason = f"{found.path} was deleted by change {found.change}"
+    if version.content is None and raw:
+        reason = f"{version.path} was deleted by change {version.change}"
         raise BadInput("FILE", reason, "See it before that: --at CHANGE")
     if raw:
-        sys.stdout.buffer.write(found.content or b"")
+        sys.stdout.buffer.write(version.content or b"")
         sys.stdout.buffer.flush()
     else:
-        size = "deleted" if found.content is None else f"{len(found.content)} bytes"
-        since = f"since change {found.change}" if found.change else "as in the base commit"
-        stdout().print(plain(f"{found.path} in {where}: {size}, {since}\n"))
-        print_content(found.content or b"", escaped)
+        size = "deleted" if version.content is None else f"{len(version.content)} bytes"
+        since = f"since change {version.change}" if version.change else "as in the base commit"
+        stdout().print(plain(f"{version.path} in {where}: {size}, {since}\n"))
+        print_content(version.content or b"", escaped)
 
 
 def state_json(file: SeenFile) -> dict[str, Any]:
@@ -104,10 +104,10 @@ def log(
 
     async def work(fleet: Fleet) -> Sequence[Event]:
         where, path = await locate(fleet.workspaces(), workspace, file)
-        found = await events_of(reader_of(fleet), where, path)
-        if not found:
+        events = await events_of(reader_of(fleet), where, path)
+        if not events:
             await versions_of(fleet, where, path, None)
-        return found
+        return events
 
     newest = with_fleet(work)[::-1][:limit]
     if output is Output.JSON:

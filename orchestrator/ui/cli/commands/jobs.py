@@ -58,12 +58,12 @@ def jobs(output: OutputOption = Output.TEXT) -> None:
     """
 
     async def work(fleet: Fleet) -> None:
-        found = [JobView(job) for job in await fleet.jobs().jobs()]
+        views = [JobView(job) for job in await fleet.jobs().jobs()]
         if output is Output.JSON:
-            print_json([job_json(view, now_ms()) for view in found])
+            print_json([job_json(view, now_ms()) for view in views])
             return
-        length = unique_length([view.job.job_id for view in found])
-        rows = [_row(view, length) for view in found]
+        length = unique_length([view.job.job_id for view in views])
+        rows = [_row(view, length) for view in views]
         print_table(("job", "status", "elapsed", "changes", "conflicts", "spent", "goal"), rows)
 
     with_fleet(work)
@@ -119,8 +119,8 @@ def cancel_job(
 def _show_stopped(stopped: "Stopped", output: Output) -> None:
     task = stopped.state.task
     if output is Output.JSON:
-        about = {"job_id": task.job_id, "task_id": task.task_id, "status": stopped.state.status}
-        print_json({**about, "is_stopped": stopped.is_stopped})
+        values = {"job_id": task.job_id, "task_id": task.task_id, "status": stopped.state.status}
+        print_json({**values, "is_stopped": stopped.is_stopped})
     else:
         (stdout() if stopped.is_stopped else stderr()).print(stopped.summary, soft_wrap=True)
     if not stopped.is_stopped:

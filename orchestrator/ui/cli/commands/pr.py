@@ -212,13 +212,13 @@ class _Fixer:
         self.state = pull.state
         if pull.state is not PullRequestState.OPEN:
             return pull, []
-        found = await read_feedback(forge, pull, self.trusted)
-        self.skipped = found.skipped
-        for line in found.ignored:
+        feedback = await read_feedback(forge, pull, self.trusted)
+        self.skipped = feedback.skipped
+        for line in feedback.ignored:
             self._note_once(f"Ignoring the {line}. --trust LOGIN overrides that")
-        for line in found.skipped:
+        for line in feedback.skipped:
             self._note_once(f"Skipping the {line}")
-        return pull, [item for item in found.items if item.key not in self.replied]
+        return pull, [item for item in feedback.items if item.key not in self.replied]
 
     def _reply(self, pull: PullRequest, items: Sequence[Feedback]) -> list[Feedback]:
         """Reply to the feedback that agents have worked on. Return what no agent has got yet."""
@@ -289,7 +289,7 @@ class _Fixer:
         assert spec.pull_request is not None, "a fix is for a pull request"
         link = self.work.link
         self._ask(lambda forge: forge.check_access(link.settings.base))
-        receivers = {one.key: one.task_id for one in spec.pull_request.feedback}
+        receivers = {item.key: item.task_id for item in spec.pull_request.feedback}
         for item in items:
             if item.key in receivers:
                 print_note(f"The {item.title} goes to the agent of task {receivers[item.key][:SHORT_ID]}")

@@ -34,9 +34,9 @@ def publish_job(
     """
 
     async def work(fleet: Fleet) -> str:
-        found = await find_job(fleet.jobs(), job)
-        known = found.spec.pull_request if found.spec else None
-        return await publish_work_of(fleet, found, pull_request_of(known, cast(JobOptions, asdict(options))))
+        state = await find_job(fleet.jobs(), job)
+        known = state.spec.pull_request if state.spec else None
+        return await publish_work_of(fleet, state, pull_request_of(known, cast(JobOptions, asdict(options))))
 
     published = with_fleet(work, writes=True)
     if output is Output.JSON:

@@ -29,24 +29,24 @@ def rebuild_projection(output: OutputOption = Output.TEXT) -> None:
             task = bar.add_task("Folding the logs", total=await length(fleet))
             return list(await rebuild(fleet, lambda passed: bar.advance(task, passed)))
 
-    found = with_fleet(work)
-    differing = [each for each in found if each.differences]
+    partitions = with_fleet(work)
+    differing = [partition for partition in partitions if partition.differences]
     if output is Output.JSON:
-        print_json({"equal": not differing, "partitions": found})
+        print_json({"equal": not differing, "partitions": partitions})
     else:
-        _show(found, differing)
+        _show(partitions, differing)
     if differing:
         raise typer.Exit(1)
 
 
 def _show(found: list[Rebuilt], differing: list[Rebuilt]) -> None:
     console = stdout()
-    compared = sum(each.compared for each in found)
+    compared = sum(partition.compared for partition in found)
     console.print(f"Rebuilt {len(found)} partitions from the log; {compared} had a live state.")
-    for each in differing:
-        names = ", ".join(plain(name) for name in each.fields[:NAMED])
+    for rebuilt in differing:
+        names = ", ".join(plain(name) for name in rebuilt.fields[:NAMED])
         console.print(
-            f"{each.projection}/{each.partition}: {each.differences} fields differed, such as {names}",
+            f"{rebuilt.projection}/{rebuilt.partition}: {rebuilt.differences} fields differed, such as {names}",
             soft_wrap=True,
         )
     if not differing:

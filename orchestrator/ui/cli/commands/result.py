@@ -42,8 +42,8 @@ def show_diff(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
 
     diff = with_fleet(work)
     if output is Output.JSON:
-        about = {"job_id": diff.job.job_id, "files": diff.files, "is_undone": diff.is_undone}
-        print_json({**about, **text_json("diff", diff.patch), "notes": diff.notes})
+        values = {"job_id": diff.job.job_id, "files": diff.files, "is_undone": diff.is_undone}
+        print_json({**values, **text_json("diff", diff.patch), "notes": diff.notes})
         return
     print_content(diff.patch, coloured)
     if not diff.files and not diff.is_undone:

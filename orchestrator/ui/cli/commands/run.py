@@ -137,22 +137,25 @@ def _show_survey(looked: Preview, output: Output) -> None:
 
     spec = looked.spec
     stderr().print(plain(f"Running `{spec.until}` in the sandbox…"))
-    found = asyncio.run(survey(spec, load_settings()))
+    surveyed = asyncio.run(survey(spec, load_settings()))
     if output is Output.JSON:
         tasks = [
-            {"title": title_of(one), "problems": one.problems, "equal": one.equal} for one in found.shares
+            {"title": title_of(share), "problems": share.problems, "equal": share.equal}
+            for share in surveyed.shares
         ]
-        about = {"repository": spec.repository, "commit": looked.commit, "workspace": spec.workspace}
-        print_json({**about, "problems": found.problems, "is_partial": found.is_partial, "tasks": tasks})
+        values = {"repository": spec.repository, "commit": looked.commit, "workspace": spec.workspace}
+        print_json(
+            {**values, "problems": surveyed.problems, "is_partial": surveyed.is_partial, "tasks": tasks}
+        )
         return
-    console, files = stdout(), {problem.path for problem in found.problems}
+    console, files = stdout(), {problem.path for problem in surveyed.problems}
     console.print(plain(f"repository  {spec.repository} at {looked.commit[:12]}"))
-    hidden = "; the finder has stopped early, and may hide more" * found.is_partial
-    console.print(f"problems    {len(found.problems):,}, in {counted(len(files), 'file')}{hidden}")
-    _show_some(console, [plain(str(problem)) for problem in found.problems])
-    later = "; more if equal messages have no common cause" * any(one.equal for one in found.shares)
-    console.print(f"tasks       {len(found.shares):,}, by {', '.join(spec.pipeline.generate)}{later}")
-    _show_some(console, [plain(title_of(share)) for share in found.shares])
+    hidden = "; the finder has stopped early, and may hide more" * surveyed.is_partial
+    console.print(f"problems    {len(surveyed.problems):,}, in {counted(len(files), 'file')}{hidden}")
+    _show_some(console, [plain(str(problem)) for problem in surveyed.problems])
+    later = "; more if equal messages have no common cause" * any(share.equal for share in surveyed.shares)
+    console.print(f"tasks       {len(surveyed.shares):,}, by {', '.join(spec.pipeline.generate)}{later}")
+    _show_some(console, [plain(title_of(share)) for share in surveyed.shares])
     console.print("Nothing was submitted.")
 
 

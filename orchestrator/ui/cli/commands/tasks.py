@@ -71,17 +71,17 @@ def tasks(
     """
 
     async def work(fleet: Fleet) -> tuple[JobView, int]:
-        found = await find_job(fleet.jobs(), job)
-        known = [task_id for one in await fleet.jobs().jobs() for task_id in one.tasks]
-        return await read_job_view(fleet, found), unique_length(known)
+        job_state = await find_job(fleet.jobs(), job)
+        known = [task_id for other in await fleet.jobs().jobs() for task_id in other.tasks]
+        return await read_job_view(fleet, job_state), unique_length(known)
 
     view, length = with_fleet(work)
-    listed = [one for one in view.tasks if state.includes(one.state.status)]
+    listed = [task for task in view.tasks if state.includes(task.state.status)]
     if output is Output.JSON:
-        print_json([task_json(one) | {"waiting": one.waiting} for one in listed])
+        print_json([task_json(task) | {"waiting": task.waiting} for task in listed])
         return
     print_table(
-        ("task", "role", "about", "round", "state", "last trouble"), [_row(one, length) for one in listed]
+        ("task", "role", "about", "round", "state", "last trouble"), [_row(task, length) for task in listed]
     )
     for line in () if view.job.ended else gate_lines(view.job, view.observed.gate, now_ms()):
         stdout().print(f"gate: {line}", soft_wrap=True)

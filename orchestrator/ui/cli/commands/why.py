@@ -64,15 +64,15 @@ def why(
         moment = await change_at(fleet.workspaces(), place, at)
         if branch is not None:
             moment = await change_on_branch(fleet, place, path, repository, branch)
-        found = await causes_of(fleet, reader_of(fleet), place, path, int(number), moment)
-        turns = await turns_of(fleet.prompts(), place, found.change.task_id)
-        return found, [turn for turn in turns if turn.call.round == found.round]
+        causes = await causes_of(fleet, reader_of(fleet), place, path, int(number), moment)
+        turns = await turns_of(fleet.prompts(), place, causes.change.task_id)
+        return causes, [turn for turn in turns if turn.call.round == causes.round]
 
-    found, turns = with_fleet(work)
+    explanation, turns = with_fleet(work)
     if output is Output.JSON:
-        print_json(why_json(found) | {"calls": [turn_json(turn, texts=prompt) for turn in turns]})
+        print_json(why_json(explanation) | {"calls": [turn_json(turn, texts=prompt) for turn in turns]})
         return
-    for line in (*why_lines(found, turns), *(turn_lines(turns, texts=True) if prompt else ())):
+    for line in (*why_lines(explanation, turns), *(turn_lines(turns, texts=True) if prompt else ())):
         stdout().print(plain(line))
 
 
@@ -91,10 +91,10 @@ def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
     if change.rules:
         rows.append(("rules", ", ".join(change.rules)))
     rows += [
-        ("undid", f"{describe_overlap(one)}, after a notice")
-        if one.is_undone
-        else ("restored", describe_overlap(one))
-        for one in found.overlaps
+        ("undid", f"{describe_overlap(overlap)}, after a notice")
+        if overlap.is_undone
+        else ("restored", describe_overlap(overlap))
+        for overlap in found.overlaps
     ]
     rows.append(("task", f"{change.task_id}, round {found.round}{goal}"))
     if found.job is not None and found.job.spec is not None:
@@ -146,5 +146,5 @@ def _change_json(change: Change) -> dict[str, Any]:
 
 
 def _event_json(event: Event) -> dict[str, Any]:
-    found: dict[str, Any] = msgspec.to_builtins(event)
-    return found
+    values: dict[str, Any] = msgspec.to_builtins(event)
+    return values

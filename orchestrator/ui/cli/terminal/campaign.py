@@ -39,14 +39,16 @@ def campaign_summary(campaign: CampaignView, job_id: str) -> Iterator[tuple[str,
     if not campaign.is_counted:
         return
     yield "problems", ", ".join((count_line(campaign), *outlook(campaign)))
-    for (task_id, reason), same in groupby(campaign.resisted[:SHOWN], lambda one: (one.task_id, one.reason)):
+    for (task_id, reason), same in groupby(
+        campaign.resisted[:SHOWN], lambda resisted: (resisted.task_id, resisted.reason)
+    ):
         yield "resisted", f"in task {task_id[:SHORT_ID]}: {short_line(reason)}"
-        yield from (("", plain(str(one.problem))) for one in same)
+        yield from (("", plain(str(resisted.problem))) for resisted in same)
     if (more := campaign.resisting - min(SHOWN, len(campaign.resisted))) > 0:
         yield "", plain(f"and {more:,} more, which `{campaign.finder}` lists on the branch")
     if campaign.silenced:
         yield "silenced", f"in {count_of(campaign.silenced_count, 'place')}, instead of a fix"
-        findings = [one.finding for one in campaign.silenced[:SHOWN]]
+        findings = [silenced.finding for silenced in campaign.silenced[:SHOWN]]
         yield from (("", plain(line)) for line in describe_findings(findings))
     if len(campaign.silenced) > SHOWN:
         yield "", f"and more: convoy watch {job_id[:SHORT_ID]} -o json"

@@ -175,19 +175,21 @@ def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
     elif old is not None and new.task.round > old.task.round and new.acceptance is None:
         yield f"{what}: round {new.task.round}" + (f": {short_line(new.reason)}" if new.reason else "")
     elif (old is None or old.status is not new.status) and not new.status.is_open:
-        said = new.reason or task.answer
-        yield f"{what}: {new.status}" + (f": {short_line(said)}" if said else "")
+        detail = new.reason or task.answer
+        yield f"{what}: {new.status}" + (f": {short_line(detail)}" if detail else "")
 
 
 def _delays(before: JobState | None, after: JobState, *, of_goals: bool) -> Iterator[str]:
     """Yield a line for each role and cause of the tasks that were newly delayed, also those `of_goals`."""
-    found: dict[tuple[str, str], list[TaskState]] = {}
+    by_cause: dict[tuple[str, str], list[TaskState]] = {}
     for task_id, state in after.tasks.items():
         old = before.tasks.get(task_id) if before else None
-        is_delayed = state.status.is_open and any(one.round == state.task.round for one in state.troubles)
+        is_delayed = state.status.is_open and any(
+            failure.round == state.task.round for failure in state.troubles
+        )
         if is_delayed and (of_goals or not state.unit) and (old is None or old.troubles != state.troubles):
-            found.setdefault((state.task.role, cause_of(trouble_of(state))), []).append(state)
-    for (role, _), states in found.items():
+            by_cause.setdefault((state.task.role, cause_of(trouble_of(state))), []).append(state)
+    for (role, _), states in by_cause.items():
         others = f" and {len(states) - 1} more" if len(states) > 1 else ""
         what = f"{role} {plain(subject_of(states[0].task))}".rstrip()
         yield f"{what}{others}: delayed: {short_line(trouble_of(states[0]))}"

@@ -54,6 +54,6 @@ def _message_lines(by: str, text: str) -> Iterator[str]:
 def turn_json(turn: ModelCall, *, texts: bool) -> dict[str, Any]:
     """Return a call as plain values, and with `texts` its prompt and reply."""
     call = turn.call
-    found: dict[str, Any] = {name: getattr(call, name) for name in call.__struct_fields__}
-    found["kept"] = turn.prompt is not None
-    return found | ({"asked": turn.prompt, "answered": turn.reply} if texts else {})
+    values: dict[str, Any] = {name: getattr(call, name) for name in call.__struct_fields__}
+    values["kept"] = turn.prompt is not None
+    return values | ({"asked": turn.prompt, "answered": turn.reply} if texts else {})

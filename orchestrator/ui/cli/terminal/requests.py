@@ -43,22 +43,24 @@ class Request:
 
 def requests_of(view: JobView) -> list[Request]:
     """Return what a job waits for its user to do."""
-    found = list(map(request_of_decision, view.decisions))
+    requests = list(map(request_of_decision, view.decisions))
     if (campaign := view.campaign) is not None and campaign.pilot is Pilot.WAITING:
         job, status = view.job.job_id[:SHORT_ID], ", ".join((count_line(campaign), *outlook(campaign)))
         diff = f"convoy diff {job}"
         commands = (f'{diff}, and convoy tell {job} "RULE"', f"convoy approve {job}, or convoy cancel {job}")
-        found.append(Request("The pilot is done, and the campaign waits for you", (status,), commands, diff))
+        requests.append(
+            Request("The pilot is done, and the campaign waits for you", (status,), commands, diff)
+        )
     for task_id, state in view.job.tasks.items():
         if state.status is TaskStatus.ASKING and (question := state.question) is not None:
             task, text = task_id[:SHORT_ID], tuple(filter(None, (question.preamble, question.text)))
             heading, answer = f"The agent of “{subject_of(state.task)}” asks", f'convoy answer {task} "…"'
-            found.append(Request(heading, text, (answer,), f"convoy task show {task}", is_question=True))
+            requests.append(Request(heading, text, (answer,), f"convoy task show {task}", is_question=True))
         elif awaits_resolution(state):
             heading = f"“{subject_of(state.task)}” conflicts with other work"
             show = f"convoy conflicts show {task_id[:SHORT_ID]}"
-            found.append(Request(heading, (sentence(state.reason),), (show,), show))
-    return found
+            requests.append(Request(heading, (sentence(state.reason),), (show,), show))
+    return requests
 
 
 def request_of_decision(decision: OpenDecision) -> Request:

@@ -61,7 +61,9 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
         yield from zip(("question", ""), question_lines(task.state), strict=False)
     yield from (("warning", plain(warning)) for warning in view.warnings)
     troubles = [] if campaign is not None and job.status is JobStatus.SUCCEEDED else view.troubles
-    for trouble in [one for one in troubles if one.reason not in job.reason][:TROUBLES_SHOWN]:
+    for trouble in [candidate for candidate in troubles if candidate.reason not in job.reason][
+        :TROUBLES_SHOWN
+    ]:
         yield "trouble", short_line(str(trouble))
     if troubles:
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
@@ -102,15 +104,15 @@ def _git_commands(repository: str, base: str, branch: str, directory: str) -> It
 
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:
     """Yield what the preflight has found, and how to look into a failed command."""
-    found, has_failed = preflight_of(job), job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
+    preflight, has_failed = preflight_of(job), job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
     for last in job.prepare_runs[-1:]:
         yield "prepare", f"{counted(last.number, 'run')}; last reason: {short_line(last.reason)}"
-    if found is not None and not found.executed:
+    if preflight is not None and not preflight.executed:
         yield "preflight", "`convoy shell` opens the same sandbox; --no-preflight starts the agents anyway"
-    elif found is not None and not found.passed:
-        yield "preflight", plain(found.reason)
-        if has_failed and found.remedy:
-            yield "", plain(found.remedy)
+    elif preflight is not None and not preflight.passed:
+        yield "preflight", plain(preflight.reason)
+        if has_failed and preflight.remedy:
+            yield "", plain(preflight.remedy)
     if has_failed and job.imported and job.spec and (job.spec.prepare or job.spec.check):
         yield "output", f"`convoy output {job.job_id[:SHORT_ID]}` prints all output of prepare and the check"
 
@@ -121,10 +123,10 @@ def _overlaps(view: JobView) -> Iterator[tuple[str, str]]:
         ("undone", True, "removed or rewrote the work of others, after a notice, in"),
         ("restored", False, "had written over the work of others, which was merged back into"),
     ):
-        found = [(state, one) for state, one in view.overlaps if one.is_undone is is_undone]
-        for state, overlap in found[:TROUBLES_SHOWN]:
+        overlaps = [(state, overlap) for state, overlap in view.overlaps if overlap.is_undone is is_undone]
+        for state, overlap in overlaps[:TROUBLES_SHOWN]:
             yield name, plain(f"'{subject_of(state.task)}' {what} {describe_overlap(overlap)}")
-        if (more := len(found) - TROUBLES_SHOWN) > 0:
+        if (more := len(overlaps) - TROUBLES_SHOWN) > 0:
             yield "", f"and {more} more: convoy watch {view.job.job_id[:SHORT_ID]} -o json"
 
 
@@ -159,7 +161,7 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
     yield "changed", f"{total} file{'s' * (total != 1)}" + (f": {roles}" if roles else "")
     yield from _files(view)
     if resolved := job.tally.resolved:
-        merged = sorted(resolved.items(), key=lambda one: -one[1])
+        merged = sorted(resolved.items(), key=lambda item: -item[1])
         ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in merged)
         total = sum(resolved.values())
         yield "merged", f"{total} edit{'s' * (total != 1)} of files that others edited at once: {ways}"
@@ -167,7 +169,7 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
     if job.tally.rules:
         yield "rules", plain(", ".join(job.tally.rules))
     if unresolved := job.tally.unresolved:
-        tries = sorted(unresolved.items(), key=lambda one: -one[1])
+        tries = sorted(unresolved.items(), key=lambda item: -item[1])
         yield "conflicts", f"{job.tally.conflicts}; failed tries: " + ", ".join(f"{n} {c}" for n, c in tries)
     if job.spec is not None and job.spec.accept.reviewers:
         yield "reviews", review_summary(job)

@@ -13,7 +13,7 @@ def unique_length(ids: Sequence[str]) -> int:
     """Return the length of the shortest prefix that distinguishes these ids, at least `SHORT_ID`."""
     apart = len(set(ids))
     lengths = range(SHORT_ID, max(map(len, ids), default=SHORT_ID))
-    return next((n for n in lengths if len({one[:n] for one in ids}) == apart), lengths.stop)
+    return next((n for n in lengths if len({id_[:n] for id_ in ids}) == apart), lengths.stop)
 
 
 def spec_line(task: TaskSpec, job_goal: str = "") -> str:

@@ -58,7 +58,6 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def parse(arguments: Sequence[str]) -> Namespace:
-    """Parse the arguments of `convoy merge`."""
     parser = ArgumentParser(
         "convoy merge",
         description=DESCRIPTION,

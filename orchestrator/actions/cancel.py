@@ -32,7 +32,6 @@ class Stopped:
 
     @property
     def summary(self) -> str:
-        """A sentence for the user."""
         state, short = self.state, self.state.task.task_id[:SHORT_ID]
         if not self.is_stopped:
             if state.status.is_open or state.status is TaskStatus.DONE:

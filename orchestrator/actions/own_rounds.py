@@ -22,7 +22,6 @@ logger = logging.getLogger(__name__)
 
 
 async def send_task(fleet: Fleet, task: Task) -> None:
-    """Put a task on its role's queue."""
     await write(fleet, [Outgoing(fleet.topics.tasks(task.role), lane_of(task), fleet.codec.encode(task))])
 
 

@@ -20,7 +20,6 @@ def lock(file: IO[bytes]) -> bool:
 
 
 def is_locked(path: Path) -> bool:
-    """Whether a process holds the lock of a file."""
     if sys.platform == "win32":
         return False
     try:

@@ -80,11 +80,9 @@ class Fleet:
         return self.settings.cache
 
     def store(self, name: str) -> RedisStore:
-        """Return the store in which the fold of this name keeps its states."""
         return RedisStore(self.redis, self.redis_prefix, state_name(name))
 
     def projection(self, name: str) -> StoredFields:
-        """Return the reader of the fields of the projection of this name."""
         topics = self.topics
         topic = {JOBS: topics.jobs, WORKSPACES: topics.proposals, RESULTS: topics.results}[name]
         return StoredFields(self.store(name), used_partitions=partial(self._used_partitions, topic))
@@ -142,7 +140,6 @@ class Fleet:
         )
 
     def jobs(self) -> StoredJobs:
-        """Return the reader of jobs."""
         return StoredJobs(self.projection(JOBS), self.topics.partitions)
 
     def prompts(self) -> RedisPrompts:
@@ -158,7 +155,6 @@ class Fleet:
         return tuple(sorted({*self.roles, *SERVICE_ROLES}))
 
     def change_feed(self) -> ChangeFeed:
-        """Return the channel on which the projector publishes changes."""
         return ChangeFeed(self.redis, self.redis_prefix)
 
     async def prepare(self, names: Collection[str] | None = None) -> None:

@@ -35,12 +35,10 @@ Skipped = Callable[[], Awaitable[Collection[tuple[str, int, int]]]]
 """Returns every (topic, partition, offset) that an operator has skipped."""
 
 
-def ignore_progress(passed: int) -> None:
-    """Report no progress."""
+def ignore_progress(passed: int) -> None: ...
 
 
 async def nothing_skipped() -> Collection[tuple[str, int, int]]:
-    """No record was skipped."""
     return ()
 
 

@@ -43,7 +43,6 @@ class Presence(msgspec.Struct, frozen=True):
 
 
 def presence_of(role: Role) -> Presence:
-    """Describe the model servers of a role."""
     if uses_subscription(role):
         hosts = " and ".join(map(host_of, vendor_servers(role))) or "its vendor"
         return Presence((f"{hosts} directly, with a subscription",), is_subscription=True)

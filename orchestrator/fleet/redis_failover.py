@@ -31,7 +31,6 @@ class FailoverPool(BlockingConnectionPool):
         self._current: set[AbstractConnection] = set()
 
     def reconnect_all(self) -> None:
-        """Make each connection connect again before its next command."""
         self._current.clear()
 
     @override

@@ -240,7 +240,6 @@ class Settings(BaseSettings):
 
     @property
     def identity(self) -> IdentitySettings:
-        """The name and key with which git workers commit and sign."""
         return IdentitySettings(
             name=self.git_name,
             email=self.git_email,
@@ -251,7 +250,6 @@ class Settings(BaseSettings):
 
     @property
     def sandbox(self) -> SandboxSettings:
-        """The settings for sandboxes."""
         return SandboxSettings(
             paths=self.sandbox_paths,
             variables=self.sandbox_variables,
@@ -265,7 +263,6 @@ class Settings(BaseSettings):
 
     @property
     def model_keys(self) -> Mapping[str, SecretStr | None]:
-        """The keys by provider."""
         return {
             "openai": self.openai_api_key,
             "anthropic": self.anthropic_api_key or self.anthropic_auth_token,

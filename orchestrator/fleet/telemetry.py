@@ -85,7 +85,6 @@ class Traced(logging.Filter):
     """Gives each log record, as `trace`, the ids of the span in which it was logged, if there was one."""
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Let every record through."""
         span = get_current_span().get_span_context()
         record.trace = f" trace_id={span.trace_id:032x} span_id={span.span_id:016x}" if span.is_valid else ""
         return True

@@ -11,7 +11,6 @@ from codeconvoy.schemas.votes import MAX_REVIEWERS, PERSON
 
 
 def accept_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """Yield each mistake in a job's `accept`."""
     accept, count = spec.accept, len(spec.accept.reviewers)
     yield from _testers(spec, roles)
     if count > MAX_REVIEWERS:

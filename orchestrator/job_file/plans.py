@@ -40,7 +40,6 @@ def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
 
 
 def planning_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """Yield the fields of a job that don't fit its planner."""
     if spec.plan_only and not spec.planner:
         yield BadInput("plan_only", "the job has no planner", "Set planner, or leave out plan_only")
     if not spec.plans_goals:

@@ -12,7 +12,6 @@ MAX_GLOBS, MAX_GLOB_CHARS = 200, 500
 
 
 def protect_problems(spec: JobSpec) -> Iterator[BadInput]:
-    """Yield each mistake in a job's `protect`, and each task that contradicts it."""
     if len(spec.protect) > MAX_GLOBS or any(len(glob) > MAX_GLOB_CHARS for glob in spec.protect):
         limit = f"the limit is {MAX_GLOBS} globs of {MAX_GLOB_CHARS} characters"
         yield BadInput("protect", limit, "Name folders instead of their files")

@@ -13,7 +13,6 @@ MAX_ISSUE_NUMBER = 2**31 - 1
 
 
 def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
-    """Yield what is wrong with a job's `pull_request`."""
     if (wanted := spec.pull_request) is None:
         return
     yield from _remote_problems(spec.repository, wanted.remote, wanted.fork)

@@ -49,7 +49,6 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
 
 
 def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) -> JobFact:
-    """Return the first fact of a job."""
     submitted = JobSubmitted(
         spec=spec,
         submission=submission,

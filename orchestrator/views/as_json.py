@@ -15,7 +15,6 @@ from codeconvoy.schemas.workspace.state import GateState
 
 
 def job_json(view: JobView, now: int) -> dict[str, Any]:
-    """Return a job as plain values."""
     job = view.job
     # Without changes no branch is written.
     published = job.published if job.published is not None and job.published.commits else None
@@ -128,7 +127,6 @@ def _spent_json(view: JobView) -> dict[str, float] | None:
 
 
 def task_json(view: TaskView) -> dict[str, Any]:
-    """Return a task as plain values."""
     job, state, task = view.job, view.state, view.state.task
     return {
         "task_id": task.task_id,
@@ -157,7 +155,6 @@ def task_json(view: TaskView) -> dict[str, Any]:
 
 
 def gate_json(gate: GateState | None) -> dict[str, Any] | None:
-    """Return a gate as plain values."""
     if gate is None:
         return None
     return {

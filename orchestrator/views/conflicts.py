@@ -76,7 +76,6 @@ def awaits_resolution(state: TaskState) -> bool:
 
 
 def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
-    """Return the conflict of a task that waits for a person."""
     return OpenConflict(
         workspace=state.task.workspace,
         job_id=job.job_id,

@@ -109,7 +109,6 @@ async def diff_of(files: FileReader, workspace: str, draft: Proposed) -> bytes:
 
 
 def protected_edits(task: Task, draft: Proposed) -> Sequence[str]:
-    """Return the files of a draft that the task's job protects."""
     return protected_paths(task.terms.protect, ((edit.path, edit.result) for edit in draft.edits))
 
 

@@ -43,13 +43,11 @@ class JobView:
     """The history of its tasks, which takes a read of the job's whole log."""
 
     def task(self, state: TaskState, began: int = 0) -> TaskView:
-        """Return the view of one of the job's tasks."""
         history = self.timeline.tasks.get(state.task.task_id) if self.timeline else None
         return TaskView(self.job, state, self.observed, history or TaskHistory(), began)
 
     @property
     def tasks(self) -> Iterator[TaskView]:
-        """The views of all its tasks."""
         return map(self.task, self.job.tasks.values())
 
     @property

@@ -86,7 +86,6 @@ class MergeTarget:
         return conflicts
 
     def current_commit(self) -> str:
-        """Return the commit that `HEAD` is on now."""
         return self._git("rev-parse", "HEAD").strip()
 
     def _combine(self, *arguments: str) -> list[str]:

@@ -129,7 +129,6 @@ class _Audit:
         self.progress(min(self._done, self._total), self._total)
 
     async def all(self) -> Report:
-        """Read and compare."""
         topics = self.topics
         due = await self.log.ends(topics.proposals)
         await self._wait(due, DETECTOR, WORKSPACES)

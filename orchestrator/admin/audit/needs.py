@@ -18,7 +18,6 @@ class Landings:
         self._snapshots: dict[str, int] = {}
 
     def add_changes(self, changes: Iterable[Change]) -> None:
-        """Record the changes of a workspace."""
         for change in changes:
             self._snapshots.setdefault(change.task_id, change.snapshot)
 

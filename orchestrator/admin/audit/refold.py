@@ -22,8 +22,7 @@ Heard = Callable[[Record, Sequence[Outgoing]], None]
 """Called with each record and the outputs that follow from it."""
 
 
-def ignore_outputs(record: Record, outputs: Sequence[Outgoing]) -> None:
-    """Drop the outputs."""
+def ignore_outputs(record: Record, outputs: Sequence[Outgoing]) -> None: ...
 
 
 class Refold(Generic[S]):

@@ -56,12 +56,10 @@ class Finding:
 
 
 def good(what: str, says: str) -> Finding:
-    """Make a finding that reports no problem."""
     return Finding(what, Grade.GOOD, says)
 
 
 def bad(what: str, error: ConvoyError) -> Finding:
-    """Make a failed finding from an error."""
     match error:
         case BadInput(field=field, reason=reason, remedy=remedy):
             return Finding(what, Grade.BAD, f"{field}: {reason}", remedy)

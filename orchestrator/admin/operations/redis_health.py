@@ -25,7 +25,6 @@ EVICTING = "allkeys"
 
 
 async def look_at_redis(url: str, prefix: str) -> Finding:
-    """Check the Redis at this URL."""
     try:
         redis = open_redis(url)
     except BadInput as error:

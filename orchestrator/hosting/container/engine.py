@@ -25,7 +25,6 @@ class ContainerEngine:
     """Of the machine or VM that runs the containers; 0 if unknown."""
 
     def call(self, *arguments: str) -> ProgramResult:
-        """Run a short command of the engine."""
         try:
             return run_program([self.program, *arguments], ENGINE_SECONDS)
         except OSError as error:

@@ -121,7 +121,6 @@ def _entries(cache: Path, folder: str) -> list[Path]:
 
 
 def remove_logs(data: Path) -> None:
-    """Remove the logs of the processes of a fleet that is not running."""
     for log in _logs(data):
         log.unlink(missing_ok=True)
         _older(log).unlink(missing_ok=True)

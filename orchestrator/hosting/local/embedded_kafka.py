@@ -20,7 +20,6 @@ def _end(number: int, frame: FrameType | None) -> None:
 
 
 def main() -> None:
-    """Host the cluster."""
     signal.signal(signal.SIGTERM, _end)
     # The client that sets test.mock.num.brokers owns the cluster: it must be kept as long as that.
     owner = Producer({"test.mock.num.brokers": 1, "log_level": 3})

@@ -21,11 +21,9 @@ class Jar:
 
     @property
     def name(self) -> str:
-        """The file name."""
         return self.path.rpartition("/")[2]
 
     def matches(self, content: bytes) -> bool:
-        """Whether this is the pinned content."""
         return sha256(content).hexdigest() == self.digest
 
 

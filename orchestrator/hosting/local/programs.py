@@ -47,7 +47,6 @@ def find_java() -> Java | None:
 
 
 def system_redis_binary() -> str | None:
-    """Return the Redis or Valkey server on the PATH."""
     return shutil.which("redis-server") or shutil.which("valkey-server")
 
 

@@ -95,7 +95,6 @@ class ServicePaths:
         return (self.data / "kafka" / "logs").is_dir()
 
     def uses_docker(self) -> bool:
-        """Whether the services are to run in Docker."""
         return self.compose is not None and not self.has_local_logs and docker_answers()
 
 

@@ -69,7 +69,6 @@ class ServiceKeeper:
         self._times = times or KeeperTimes()
 
     def run(self) -> None:
-        """Run until `stop` is set."""
         while cause := self._wait_for_outage():
             self._report(f"{cause}. Restarting it")
             if self._restart():

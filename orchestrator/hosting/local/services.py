@@ -158,7 +158,6 @@ def _write_whole(path: Path, content: bytes) -> None:
 
 
 def require_java() -> Java:
-    """Return the Java for a local Kafka, or raise Unavailable."""
     if (java := find_java()) is None:
         remedy = "Install Java, or set CONVOY_KAFKA"
         raise Unavailable("Local Kafka", f"there is no Java {JAVA_AT_LEAST} or later", remedy)
@@ -260,7 +259,6 @@ class LocalKafka:
         self._daemon.restart(lambda: is_given_up() or self.answers(), JAVA_SECONDS)
 
     def stop(self) -> None:
-        """Shut down in order."""
         if not self._server.exists():  # its directory was removed, and the next broker may create it again
             self.kill()
         # The archive of a broker that never became ready would lack most classes.
@@ -355,7 +353,6 @@ class EmbeddedKafka:
         return "" if status is None else "it " + describe_exit(status, lambda: "see the fleet's output")
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:
-        """Raise Unavailable."""
         reason = "it is a mock, whose jobs are gone with it; stop the fleet and its commands"
         raise Unavailable("Embedded Kafka", reason, "Install Java to get a real one")
 
@@ -448,7 +445,6 @@ def end_services_left_over(data: Path) -> None:
 
 
 def docker_answers() -> bool:
-    """Whether a Docker daemon with the compose plug-in answers within a few seconds."""
     if output_of(["docker", "info"], _DOCKER_INFO_SECONDS) is None:
         return False
     return output_of(["docker", "compose", "version"], _DOCKER_INFO_SECONDS) is not None

@@ -233,7 +233,6 @@ class Supervisor:
             await asyncio.wait(ends)
 
     async def _probe_all(self) -> None:
-        """Poll the status of every process."""
         while True:
             self._state_changed.clear()
             alive = [child for child in self.children if child.pid is not None]

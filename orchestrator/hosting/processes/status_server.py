@@ -50,7 +50,6 @@ class StatusServer:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop listening."""
         with suppress(OSError):  # not every system can
             self._server.socket.shutdown(socket.SHUT_RDWR)  # wakes its thread, which looks twice a second
         self._server.shutdown()
@@ -74,7 +73,6 @@ class _Handler(BaseHTTPRequestHandler):
     timeout = REQUEST_SECONDS
 
     def do_GET(self) -> None:
-        """Answer a path."""
         match path := self.path.partition("?")[0]:
             case "/metrics":
                 self._answer(HTTPStatus.OK, CONTENT_TYPE_LATEST, generate_latest(self.registry))

@@ -32,7 +32,6 @@ class BoardLink(msgspec.Struct, frozen=True):
     """Empty if the user has chosen the token: it is then never printed."""
 
     def to(self, path: str = "/") -> str:
-        """Return the URL of a page."""
         return self.origin + path + (f"?token={quote(self.token)}" if self.token else "")
 
 

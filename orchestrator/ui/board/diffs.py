@@ -73,7 +73,6 @@ class ShownDiff:
 
 
 def split_diff(diff: str) -> list[FileDiff]:
-    """Split the output of `git diff` into its files."""
     files = []
     for part in filter(None, _FILE.split(diff)):
         head, mark, rest = part.partition("\n@@ ")

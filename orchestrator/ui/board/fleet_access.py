@@ -123,7 +123,6 @@ class FleetSession:
         return task.result()
 
     async def close(self) -> None:
-        """Stop all background work."""
         for task in self._readings:
             task.cancel()
         self._probing.cancel()
@@ -170,7 +169,6 @@ class FleetAccess:
                 self._closing = asyncio.create_task(self._close_when_idle())
 
     async def close(self) -> None:
-        """Close the session."""
         self._open = None
         await self._stack.pop_all().aclose()
 

@@ -47,7 +47,6 @@ class Guard:
         return ""
 
     def is_token(self, given: str) -> bool:
-        """Return whether a text is the board's token."""
         return hmac.compare_digest(_digest(given), _digest(self.options.token))
 
     def is_signed_in(self, request: web.Request) -> bool:

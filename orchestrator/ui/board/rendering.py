@@ -68,7 +68,6 @@ class Renderer:
         return f"{text.displayed(view.title, self.redact)[:100]} · codeconvoy"
 
     def page(self, view: PageView, *, problem: str = "", is_live: bool = True) -> str:
-        """Render a whole page."""
         content = self.content(view)
         return self._templates.get_template("page.html").render(
             title=self.title(view),

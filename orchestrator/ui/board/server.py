@@ -65,7 +65,6 @@ logger = logging.getLogger(__name__)
 
 
 async def serve(options: BoardOptions, stop: asyncio.Event) -> None:
-    """Serve a board until `stop` is set."""
     board = _Board(options, stop)
     # No access log: the first URL holds the token.
     runner = web.AppRunner(board.application(), access_log=None, shutdown_timeout=STOP_SECONDS)

@@ -48,7 +48,6 @@ class Timelines:
         return reading.timeline
 
     def cancel(self) -> None:
-        """Stop reading."""
         for reading in self._jobs.values():
             if reading.task is not None:
                 reading.task.cancel()

@@ -67,7 +67,6 @@ class Visit:
         return await self.session.jobs(self.offsets)
 
     async def job(self) -> JobState:
-        """Return the job that the URL names."""
         job = await self.fleet.jobs().job(self.given["job"])
         if job is None or job.spec is None:
             remedy = "If it was just submitted, it will appear here"
@@ -75,7 +74,6 @@ class Visit:
         return job
 
     async def task(self) -> tuple[JobState, TaskState]:
-        """Return the task that the URL names, with its job."""
         job = await self.job()
         if (state := job.tasks.get(self.given["task"])) is None:
             raise NotFound("task", f"the job has no task {self.given['task']!r}", "The job's page lists them")

@@ -57,7 +57,6 @@ def commands_for(arguments: Sequence[str]) -> Sequence[str]:
 
 
 def make_app(names: Iterable[str] = tuple(COMMANDS)) -> typer.Typer:
-    """Return the command line with these commands."""
     app = typer.Typer(
         name="convoy",
         cls=RootCommand,
@@ -100,7 +99,6 @@ def report_bug(error: Exception) -> int:
 
 
 def set_up_output() -> None:
-    """Set up stdout, stderr and the log of the Kafka client."""
     # If the broker is unavailable, the error that is raised has the reason. The processes of a fleet,
     # which have a log, turn the client's messages on again.
     kafka_client().setLevel(logging.CRITICAL)

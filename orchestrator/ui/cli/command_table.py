@@ -37,7 +37,6 @@ class Command:
     """It runs a sandbox or a part of a fleet, or manages their files. Windows can't import its module."""
 
     def add_to(self, app: typer.Typer, name: str) -> None:
-        """Import the command, and add it to a command line."""
         if self.is_local and sys.platform == "win32":
             register = app.command(name, help="Needs Linux.", rich_help_panel=self.section, **_UNPARSED)
             register(lambda: require_linux(f"convoy {name}"))
@@ -57,7 +56,6 @@ class Group:
     help: str
 
     def add_to(self, app: typer.Typer, name: str) -> None:
-        """Import the subcommands, and add them to a command line."""
         group = typer.Typer(no_args_is_help=True, rich_markup_mode="markdown")
         for subcommand, function in self.functions.items():
             group.command(subcommand)(getattr(_load(self.module), function))

@@ -29,7 +29,6 @@ class LiveScreen:
         self._width = self._console.width
 
     def show(self, view: JobView) -> None:
-        """Draw a view of the job."""
         version = view.job.facts, view.observed, view.timeline and view.timeline.job.facts
         if version != self._version:
             self._version, self._goals = version, goals_of(view)

@@ -152,7 +152,6 @@ class _StatePrinter:
         self.children: tuple[Child, ...] = ()
 
     def changed(self, child: Child) -> None:
-        """Print the new state of a process."""
         if child.state in (State.WAITING, State.CRASH_LOOP):
             self._print(f"{child.service.name}: {child.state}, {plain(child.last_exit)}")
         elif child.state is State.UNHEALTHY:

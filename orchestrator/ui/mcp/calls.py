@@ -57,7 +57,6 @@ class ToolCalls:
         return self._results.launched(await self._client.launch(goals, until, budget, include_uncommitted))
 
     async def wait(self, job: str) -> object:
-        """Wait for a job, and first for its fleet."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + WAIT_SECONDS
         if notes := await self._client.wait_for_launch(job, WAIT_SECONDS):
@@ -66,7 +65,6 @@ class ToolCalls:
         return self._results.job(report, notes=self._client.take_notes(report.job_id))
 
     async def status(self, job: str, task: str, offset: int) -> object:
-        """Describe all jobs, one job, or one of its tasks."""
         if task and not job:
             raise BadInput("job", "it is missing", "Give the job of that task")
         if not job:
@@ -78,30 +76,25 @@ class ToolCalls:
         return self._results.task(report, task) if task else self._results.job(report, offset)
 
     async def diff(self, job: str, offset: int) -> object:
-        """Return a part of a job's patch."""
         if notes := await self._client.wait_for_launch(job, 0):
             return self._results.starting(job, notes)
         return self._results.diff(await self._client.diff(job, with_binary=False), offset)
 
     async def why(self, job: str, path: str, line: int) -> object:
-        """Return the causes of a line."""
         return self._results.causes(await self._client.why(path, line, job))
 
     async def tell(self, wanted: str, text: str) -> object:
-        """Send a message, an answer or a rule."""
         job_id, is_repeated = await self._change(
             lambda: self._client.tell_once(wanted, text), "tell", wanted, text
         )
         return self._results.continued(job_id, is_repeated=is_repeated)
 
     async def retry(self, wanted: str) -> object:
-        """Continue a job or a task."""
         return self._results.continued(
             await self._change(lambda: self._client.retry(wanted), "retry", wanted)
         )
 
     async def cancel(self, wanted: str, reason: str) -> object:
-        """Cancel a job or a task."""
         return self._results.job(
             await self._change(lambda: self._client.cancel(wanted, reason), "cancel", wanted)
         )

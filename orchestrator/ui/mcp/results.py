@@ -36,11 +36,9 @@ class ToolResults:
         self._redact = redact
 
     def error(self, error: ConvoyError) -> str:
-        """Format an error."""
         return self._text(str(error), FULL_BYTES // 4)
 
     def launched(self, launched: Launched) -> Json:
-        """Format the result of `start`."""
         own: Json = {"job": launched.job_id, "is_repeated": launched.is_repeated, "next": "Call wait."}
         if launched.is_repeated:
             own["next"] = (
@@ -52,12 +50,10 @@ class ToolResults:
         return _result(own, {"notes": [self._text(note, TEXT_BYTES) for note in launched.notes]})
 
     def starting(self, job: str, notes: Sequence[str]) -> Json:
-        """Format a job that no fleet has yet."""
         own = {"job": job, "status": "starting", "has_ended": False, "next": "Call wait."}
         return _result(own, {"latest_note": self._text(notes[-1], TEXT_BYTES)})
 
     def continued(self, job_id: str, *, is_repeated: bool = False) -> Json:
-        """Format the result of `tell` or `retry`."""
         if is_repeated:
             return {
                 "job": job_id,
@@ -179,7 +175,6 @@ class ToolResults:
         return _result({"job": diff.job.job_id, "files_changed": len(diff.files), "cut": cut}, data)
 
     def causes(self, causes: Causes) -> Json:
-        """Format the causes of a line."""
         change, cut = causes.change, list[str]()
         data = {
             "line": self._text(causes.text),

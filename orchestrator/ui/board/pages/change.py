@@ -12,7 +12,6 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 async def show(visit: Visit) -> PageView:
-    """Read the page of a change."""
     fleet, workspace, number = visit.fleet, visit.given["workspace"], visit.number("change")
     changes = await fleet.workspaces().changes(workspace, max(0, number - 1), number)
     if not changes:
@@ -38,7 +37,6 @@ async def show(visit: Visit) -> PageView:
 
 
 async def read_diff(visit: Visit, workspace: str, change: Change) -> Sequence[FileDiff]:
-    """Return the diff of a change."""
 
     async def read() -> Sequence[FileDiff]:
         return split_diff(await diff_of_change(visit.fleet.files(), workspace, change))

@@ -43,7 +43,6 @@ class ShownClash:
 
 
 async def show(visit: Visit) -> PageView:
-    """Read the page of a conflict."""
     opened, jobs = await find_conflict(visit), await visit.jobs()
     conflict, paths = opened.conflict, {clash.path for clash in opened.merged.clashes}
     since = await visit.fleet.workspaces().changes(

@@ -35,12 +35,10 @@ class DiffSection:
 
     @property
     def added(self) -> int:
-        """The number of added lines in all files."""
         return sum(file.added for file in self.files)
 
     @property
     def removed(self) -> int:
-        """The number of removed lines in all files."""
         return sum(file.removed for file in self.files)
 
     def anchor(self, file: FileDiff) -> str:

@@ -31,7 +31,6 @@ FILTERS: Mapping[str, Callable[[TimelineLane], bool]] = {
 
 
 async def show(visit: Visit) -> PageView:
-    """Read the page of a job."""
     job, fleet = await visit.job(), visit.fleet
     assert job.spec is not None, "checked by the visit"
     if (chosen := visit.given.get("tasks", "all")) not in FILTERS:

@@ -25,7 +25,6 @@ _SEPARATOR = re.compile(r"^---[ \t]*$", re.MULTILINE)
 
 
 async def show(visit: Visit) -> PageView:
-    """Read the project in the board's working directory."""
     fleet, warnings = visit.fleet, list[str]()
     values: Mapping[str, Any]
     try:

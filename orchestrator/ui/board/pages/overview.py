@@ -18,7 +18,6 @@ CLOCK_SECONDS = 1.0
 
 
 async def show(visit: Visit) -> PageView:
-    """Read the first page."""
     jobs, fleet = await visit.jobs(), visit.fleet
     continued, since = continuations(jobs), fleet.now() - RECENT_MS
     recent = [job for job in jobs if job.spec and (not job.ended or job.updated_at > since)]

@@ -36,7 +36,6 @@ _QUOTED_CHARS = 200
 
 
 async def show(visit: Visit) -> PageView:
-    """Read the page of a task."""
     (job, state), fleet = await visit.task(), visit.fleet
     task = state.task
     view = await read_view(visit, job)

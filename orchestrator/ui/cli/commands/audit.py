@@ -63,7 +63,6 @@ async def _others_than(fleet: Fleet, wanted: str) -> set[str]:
 
 
 def sources_of(fleet: Fleet) -> Sources:
-    """Return the logs and stores that an audit of this fleet reads."""
     return Sources(
         bus=fleet.bus,
         codec=fleet.codec,
@@ -75,7 +74,6 @@ def sources_of(fleet: Fleet) -> Sources:
 
 
 def show(report: Report) -> None:
-    """Print a report for people."""
     table = Table(box=None, show_header=False)
     events = ", ".join(f"{count} {name}" for name, count in sorted(report.events.items()))
     jobs = ", ".join(f"{count} {status}" for status, count in sorted(report.jobs.items()))

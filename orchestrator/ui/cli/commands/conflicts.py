@@ -90,7 +90,6 @@ def files_of(conflict: OpenConflict) -> str:
 
 
 def conflict_json(conflict: OpenConflict) -> dict[str, Any]:
-    """Return an open conflict as plain values."""
     names = ("workspace", "job_id", "task_id", "round", "path", "files", "deadline", "reason")
     return {name: getattr(conflict, name) for name in names}
 

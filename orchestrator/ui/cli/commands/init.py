@@ -122,7 +122,6 @@ def init(
 
 
 def _read_replaced(path: Path) -> JobDefaults:
-    """Return the defaults in the file that is replaced."""
     try:
         return read_defaults(path)
     except BadInput:  # there is no such file, or it is replaced because it is invalid

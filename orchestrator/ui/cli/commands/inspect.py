@@ -77,7 +77,6 @@ def state(
 
 
 def state_json(file: SeenFile) -> dict[str, Any]:
-    """Return a file as plain values."""
     return {
         "path": file.path,
         "change": file.change,

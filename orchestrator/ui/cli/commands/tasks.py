@@ -51,7 +51,6 @@ class TaskFilter(StrEnum):
     SKIPPED = "skipped"
 
     def includes(self, status: TaskStatus) -> bool:
-        """Return whether tasks of this status are listed."""
         return self is TaskFilter.ALL or (
             status.is_open if self is TaskFilter.OPEN else status.value == self.value
         )

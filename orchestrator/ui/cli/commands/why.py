@@ -120,7 +120,6 @@ def _brief(change: Change) -> str:
 
 
 def why_json(found: Causes) -> dict[str, Any]:
-    """Return the causes of a line as plain values."""
     usage = found.proposed.usage if found.proposed else None
     return {
         "path": found.path,

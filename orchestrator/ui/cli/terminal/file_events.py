@@ -29,7 +29,6 @@ def describe(event: Event) -> str:
 
 
 def about(event: Event) -> str:
-    """Describe the payload of an event."""
     match event.payload:
         case ConflictDetected(strategy=strategy):
             return f"trying {strategy}"

@@ -67,7 +67,7 @@ def parse(arguments: Sequence[str]) -> Namespace:
     parser.add_argument("base", type=Path, help="what both sides started from; /dev/null: nothing")
     parser.add_argument("ours", type=Path, help="one side")
     parser.add_argument("theirs", type=Path, help="the other side")
-    parser.add_argument("--path", default="", help="the file's path: its ending says how it is checked")
+    parser.add_argument("--path", default="", help="the file's path: its extension decides how it is checked")
     parser.add_argument("--output", type=Path, help="write there instead of to stdout")
     parser.add_argument(
         "--checked-later", action="store_true", help="also use the rules whose result you have to test"

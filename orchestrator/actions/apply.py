@@ -132,7 +132,7 @@ def _apply(
         return Applied(found.latest.job_id, outcome, target.branch, now, tuple(conflicts), summary, all_notes)
 
     if diff.is_undone and _holds_all(new, found):
-        raise BadInput("job", f"{short} was undone", "Nothing of it is left to apply")
+        raise BadInput("job", f"{short} was undone", "Nothing is left to apply")
     if is_applied:
         return result(ApplyOutcome.ALREADY_APPLIED, f"Job {short} was applied to {onto} before", *notes)
     notes = (*notes, *_other_jobs(new, found), *_commits_of_people(new))
@@ -163,7 +163,7 @@ def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget
             raise BadInput("repository", "it is not on this machine", remedy)
         directory = location.path
     if not ((root := find_root(directory.absolute())) / ".git").exists():
-        raise BadInput("repository", f"{directory} is in no working tree of git", remedy)
+        raise BadInput("repository", f"{directory} is not in a git working tree", remedy)
     target = MergeTarget(root, cache)
     if base.commit not in target.repo:
         raise BadInput("repository", f"{root} lacks {base.commit[:12]}, on which the job builds", remedy)

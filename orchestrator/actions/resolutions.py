@@ -56,7 +56,7 @@ def choose(opened: LoadedConflict, choice: Choice, *, force: bool = False) -> Pr
     """
     if not opened.merged.clashes:
         remedy = "Land the merge of both sides: --take theirs"
-        raise BadInput("CONFLICT", "no file clashes, so none needs a content", remedy)
+        raise BadInput("CONFLICT", "no file conflicts, so no content is needed", remedy)
     chosen: dict[str, Entry | None] = {}
     contents: dict[str, bytes] = {}
     for clash in opened.merged.clashes:

@@ -83,7 +83,7 @@ async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
     check_text(text)
     job = latest_retry(job, await fleet.jobs().jobs())
     if job.ended:
-        remedy = "Name a task to have its agent go on, or add the rule while `convoy retry` runs"
+        remedy = "Name a task to resume its agent, or add the rule while `convoy retry` runs"
         raise BadInput("job", f"{job.job_id} has ended, so no agent would get the rule", remedy)
     await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name()))
     return job

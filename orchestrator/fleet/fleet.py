@@ -188,7 +188,7 @@ def wrong_partitions(topics: Topics, counts: Mapping[str, int]) -> BadInput | No
         if count != topics.partitions and name not in any_count:
             return BadInput(
                 "partitions",
-                f"topic {name} has {count} partitions, the settings say {topics.partitions}",
+                f"topic {name} has {count} partitions, but the settings specify {topics.partitions}",
                 f"Set CONVOY_PARTITIONS={count}, or use another CONVOY_PREFIX: a changed count "
                 "would split the history of files",
             )

@@ -84,7 +84,7 @@ def open_redis(url: str) -> Redis:
         pool.connection_class(**pool.connection_kwargs)
     except (ValueError, TypeError) as error:
         # The URL may hold a password, and so may the error's text.
-        raise BadInput("CONVOY_REDIS", "it is no Redis URL", "Write redis://HOST:PORT/0") from error
+        raise BadInput("CONVOY_REDIS", "it is not a Redis URL", "Write redis://HOST:PORT/0") from error
     return FailoverRedis.from_pool(pool)
 
 
@@ -130,7 +130,7 @@ _REMEDIES = (
     ("invalid username-password", "Correct user and password in CONVOY_REDIS"),
     (
         "CERTIFICATE_VERIFY_FAILED",
-        "Name its authority's file: CONVOY_REDIS=rediss://HOST:PORT/0?ssl_ca_certs=FILE",
+        "Name its CA certificate: CONVOY_REDIS=rediss://HOST:PORT/0?ssl_ca_certs=FILE",
     ),
     ("reset by peer", "Check that it runs. If it expects TLS, begin CONVOY_REDIS with rediss://"),
     ("no permissions", "Give its user all commands: redis-cli ACL SETUSER NAME +@all ~* &*"),

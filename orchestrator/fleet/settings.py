@@ -78,7 +78,7 @@ def _split_at(separators: str) -> BeforeValidator:
 def _check_shown_path(given: str) -> str:
     path = os.path.normpath(os.path.expanduser(given))
     if not os.path.isabs(path) or path.rstrip("/") in ("", "/tmp", "/home", "/etc", "/proc", "/dev", "/sys"):
-        raise ValueError(f"{given!r} must be an absolute path, and no directory that a sandbox has itself")
+        raise ValueError(f"{given!r} must be an absolute path, and not one of a sandbox's own directories")
     return path
 
 
@@ -102,7 +102,7 @@ def _check_url(url: str) -> str:
     try:
         WebOrigin.of(url)
     except ValueError:  # its message may quote a part of a password
-        raise ValueError("each entry must be a URL of HTTP or HTTPS") from None
+        raise ValueError("each entry must be an HTTP or HTTPS URL") from None
     return url
 
 

@@ -24,7 +24,7 @@ def campaign_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadI
     if not spec.until:
         fields = ("pilot",) if spec.retry.finder else ("pilot", "forbid_silencing")
         for field in filter(lambda name: getattr(spec, name), fields):
-            yield BadInput(field, "the job is no campaign", f"Set until, or leave out {field}")
+            yield BadInput(field, "the job is not a campaign", f"Set until, or leave out {field}")
         return
     if not spec.until.strip():
         yield BadInput("until", "it is empty", "Give a command that lists problems, such as `ruff check`")

@@ -93,7 +93,9 @@ def _checked(value: Any, field: str, depth: int = 0) -> Any:
             # YAML takes the two halves of a character that JSON escapes for two characters.
             value = value.encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")
         if _UNWRITABLE.search(value):
-            raise BadInput(field or "job", "it holds half a character or a zero byte", "Leave it out")
+            raise BadInput(
+                field or "job", "it contains an unpaired surrogate or a NUL character", "Leave it out"
+            )
         return value if field in _AS_THEY_ARE else unicodedata.normalize("NFC", value)
     if isinstance(value, dict):
         return {
@@ -123,7 +125,7 @@ class _Loader(yaml.SafeLoader):
             key = self.construct_object(key_node, deep=True)
             line = _line(key_node)
             if not isinstance(key, str):
-                raise BadInput("job", f"{key!r} is no field name (line {line})", "Quote it")
+                raise BadInput("job", f"{key!r} is not a field name (line {line})", "Quote it")
             if key in keys:
                 raise BadInput(key, f"it is given twice (line {line})", "Give it once")
             if comment := _NUMBER_COMMENT.match(_text_after(value_node)):
@@ -148,7 +150,7 @@ def _yaml(text: bytes) -> object:
         ) from error
     except ValueError as error:
         # Such as a date with a 13th month.
-        raise BadInput("job", f"it holds a bad value: {error}", "Quote it") from error
+        raise BadInput("job", f"it contains an invalid value: {error}", "Quote it") from error
 
 
 def _check_events(text: str) -> None:

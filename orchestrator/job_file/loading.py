@@ -434,7 +434,7 @@ def _hooks(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     """Hooks run on a checkout, so they would miss the edits of any other kind of agent."""
     for name in roles_asked(spec) if spec.hooks else ():
         if name in roles and roles[name].needs_path and roles[name].kind in (RoleKind.EDIT, RoleKind.TEST):
-            reason = f"they run only on the edits of coding agents, and role {name!r} is none"
+            reason = f"they run only on the edits of coding agents, and role {name!r} is not one"
             yield BadInput("hooks", reason, "Use a coding agent, or run the hooks in the check")
 
 

@@ -21,7 +21,9 @@ def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
     except BadInput as error:
         yield BadInput("pull_request.base", error.reason, error.remedy)
     if len(wanted.title) > MAX_TITLE_CHARS or "\n" in wanted.title:
-        yield BadInput("pull_request.title", f"it is no line of up to {MAX_TITLE_CHARS} characters", "Cut it")
+        yield BadInput(
+            "pull_request.title", f"it is not a single line of up to {MAX_TITLE_CHARS} characters", "Cut it"
+        )
     if len(wanted.closes) > MAX_ISSUES:
         yield BadInput("pull_request.closes", f"it has more than {MAX_ISSUES} issues", "Make several jobs")
     # A job that continues another one keeps the links to tasks that it does not repeat.
@@ -44,7 +46,7 @@ def _remote_problems(repository: str, remote: str, fork: str) -> Iterator[BadInp
         yield BadInput("pull_request.remote", error.reason, error.remedy)
         return
     if not is_url:
-        reason = f"{remote!r} is no URL, and a repository that is given as a URL has no named remotes"
+        reason = f"{remote!r} is not a URL, and a repository that is given as a URL has no named remotes"
         yield BadInput("pull_request.remote", reason, "Give the URL of the repository for the pull request")
     if fork:
         remedy = "Give the fork's URL as `repository`, and the original's as `pull_request.remote`"

@@ -46,7 +46,7 @@ def check_text(text: str) -> None:
     if not text.strip():
         raise BadInput("text", "it is empty", "Write what the agent should know")
     if _UNWRITABLE.search(text):
-        raise BadInput("text", "it is not valid UTF-8, or holds a zero byte", "Send plain text")
+        raise BadInput("text", "it is not valid UTF-8, or contains a NUL character", "Send plain text")
     if (size := len(text.encode())) > MAX_MESSAGE_BYTES:
         reason = f"it has {size:,} bytes, more than {MAX_MESSAGE_BYTES:,}"
         raise BadInput("text", reason, "Shorten it, or send it in parts")

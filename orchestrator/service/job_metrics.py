@@ -83,10 +83,10 @@ class JobMetrics(Collector, Observer[JobState]):
         self._tasks = counter("tasks", "Tasks that have ended, by role and outcome", role=(), outcome=())
         self._roles: set[str] = set()
         """The roles whose outcomes are exposed."""
-        self._proposals = counter("proposals", "Proposals, by what became of them", outcome=_PROPOSALS)
+        self._proposals = counter("proposals", "Proposals, by outcome", outcome=_PROPOSALS)
         text = "Proposals that edited files which had changed since their snapshot"
         self._conflicts = counter("conflicts", text)
-        text = "Tries to resolve a conflict, by strategy and outcome"
+        text = "Attempts to resolve a conflict, by strategy and outcome"
         outcomes: tuple[str, ...] = ("resolved", "failed")
         self._resolutions = counter("conflict_resolutions", text, strategy=tuple(Strategy), outcome=outcomes)
         text = "Files that had changed after the author of a proposal had read them"

@@ -82,7 +82,7 @@ class Orchestrator(JobConsumer):
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
         except Unencodable as error:
-            reason = f"its follow-up fits into no record: {error}"
+            reason = f"its follow-up does not fit into a record: {error}"
             return self._answer(command.submission, Refusal(field="text", reason=reason, remedy="Shorten it"))
 
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:

@@ -142,5 +142,5 @@ class Submissions(FoldConsumer[int]):
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact), headers)
         except Unencodable as error:
             raise BadInput(
-                "job", f"it fits into no record: {error}", "Shorten or correct its texts"
+                "job", f"it does not fit into a record: {error}", "Shorten or correct its texts"
             ) from error

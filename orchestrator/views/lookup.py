@@ -64,7 +64,8 @@ async def find_task(
         f"{candidate.task.task_id[:SHORT_ID]} ({subject_of(candidate.task)})"
         for candidate in candidates[:SHOWN]
     )
-    reason = f"the latest job has {counted(len(candidates), 'task') if candidates else 'no task'} {default.description}"
+    count = counted(len(candidates), "task") if candidates else "no task"
+    reason = f"the latest job has {count} {default.description}"
     remedy = (
         f"Give one of: {names}" if 0 < len(candidates) <= SHOWN else "Give its id: `convoy tasks` lists them"
     )

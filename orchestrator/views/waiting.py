@@ -115,7 +115,7 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
     if state.waits_for_needs:
         return Wait(WaitCause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
     if waits_for_money(job, state):
-        return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is kept for the goals that run")
+        return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is reserved for running goals")
     if awaits_vote(state):
         return Wait(WaitCause.VOTE, "the vote is split", Phase.PERSON)
     if state.status is TaskStatus.DISPATCHED:
@@ -186,7 +186,7 @@ def _obstacles(job: JobState, observed: Observations) -> Iterator[str]:
     if job.campaign.pilot is Pilot.WAITING and not job.open_tasks:
         yield f"The pilot is done, and waits for: convoy approve {job.job_id[:SHORT_ID]}"
     if absent := ", ".join(sorted(observed.absent_roles)):
-        yield f"Is a worker of each role running? None is seen of {absent}. See `convoy doctor`"
+        yield f"Is a worker of each role running? None was found for {absent}. See `convoy doctor`"
     agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]
     yield from (describe_activity(state, activity) for state, activity in agents if activity.waiting)
     for run in observed.gate.running if observed.gate else ():

@@ -182,7 +182,7 @@ def test_no_command_answers_from_where_it_can_not_look(fleet: Fleet) -> None:
     ):
         done = fleet.convoy(*arguments, CONVOY_PARTITIONS=str(PARTITIONS + 1))
         assert (done.status, done.out) == (2, ""), (arguments, done)
-        assert f"the settings say {PARTITIONS + 1}" in done.err, done
+        assert f"the settings specify {PARTITIONS + 1}" in done.err, done
         assert f"Remedy: Set CONVOY_PARTITIONS={PARTITIONS}" in done.err, done
     fleet.convoy("jobs", CONVOY_PREFIX=unique_prefix(), CONVOY_PARTITIONS=str(PARTITIONS + 1)).good()
 

@@ -100,7 +100,7 @@ def test_a_campaign(repo):
     [
         ((), {}, "there is none"),
         ((" ",), {}, "is empty"),
-        ((["One", "Two"],), {}, "is no text"),
+        ((["One", "Two"],), {}, "is not a text"),
         (("One",), {"agent": ()}, "no agent is named"),
         (("One",), {"agent": "nobody"}, "nobody"),
         (("One",), {"budget": -1}, "budget"),

@@ -171,6 +171,6 @@ def check_goal_texts(goals: Sequence[str]) -> None:
     """Refuse a goal that is empty, or is no text."""
     for goal in goals:
         if not isinstance(goal, str):
-            raise BadInput("GOAL", f"a {type(goal).__name__} is no text", "Pass each goal as an argument")
+            raise BadInput("GOAL", f"a {type(goal).__name__} is not a text", "Pass each goal as an argument")
         if not goal.strip():
             raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")

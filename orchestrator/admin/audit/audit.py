@@ -347,7 +347,7 @@ def check_line(report: Report, workspace: str, changes: Sequence[Change]) -> Non
     for change in changes:
         for path, before, after in change.files:
             if held.get(path, before) != before:
-                what = f"change {change.number} does not go on from the one before"
+                what = f"change {change.number} is not based on the previous change"
                 report.add(Check.LOST, f"{workspace}:{path}", what)
             held[path] = after
 

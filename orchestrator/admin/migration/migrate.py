@@ -139,7 +139,9 @@ class Migration:
             except Undecodable:
                 is_same = False
             if not is_same:
-                reason = f"{at.topic} holds other records than the old data and its repositories give now"
+                reason = (
+                    f"{at.topic} holds records that differ from what the old data and its repositories give"
+                )
                 raise BadInput("--to", reason, "Name an unused prefix: convoy migrate --to PREFIX")
         return planned[end:]
 

@@ -81,7 +81,9 @@ async def retry(fleet: Fleet, chosen: Sequence[Letter]) -> None:
     outputs: list[Outgoing] = []
     for letter in chosen:
         if letter.retried_to:
-            raise BadInput("ID", f"{letter.id} was put back already", "`convoy dlq list` shows what was not")
+            raise BadInput(
+                "ID", f"{letter.id} was put back already", "`convoy dlq list` shows the remaining ones"
+            )
         dead_letter = letter.told
         outputs.append(
             Outgoing(dead_letter.topic, letter.key, letter.value, letter.context, dead_letter.partition)

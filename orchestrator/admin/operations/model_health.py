@@ -63,12 +63,12 @@ async def look_at_models(
         now = seconds + micros / 1e6
         states = [(role, await _states(role, redis, connection.prefix, now)) for role in asking]
     except (RedisError, OSError, Unavailable):
-        says = "Redis is away: each process goes by breakers and rates of its own"
+        says = "Redis is unavailable: each process uses its own breakers and rate limits"
         yield Finding("limits", Grade.NOTE, says, "Check CONVOY_REDIS and that it runs")
         return
     finally:
         await redis.aclose()
-    yield good("limits", "breakers and rates are the fleet's, in Redis")
+    yield good("limits", "breakers and rate limits are shared through Redis")
     for finding in _findings(states):
         yield finding
 
@@ -94,7 +94,7 @@ async def _known(roles: Sequence[Role], credentials: Credentials) -> AsyncIterat
             if check.bad is not None:
                 by_server.setdefault(check.server, bad("model", check.bad))
             elif check.note:
-                note = f"{check.server} can't be asked for its model: {check.note}"
+                note = f"{check.server} could not be queried for its model: {check.note}"
                 by_server.setdefault(check.server, Finding("model", Grade.NOTE, note, _LATER))
             else:
                 servers.append(check.server)
@@ -257,4 +257,4 @@ def _rate(model: ModelState) -> str:
     description = " and ".join(rates) or "no rate set"
     if rates and model.share < 1:
         description += f" ({model.share:.0%} of what is set, after rate limits)"
-    return f"{description}, a line of {model.line_seconds:.0f} s" if model.line_seconds >= 1 else description
+    return f"{description}, a queue of {model.line_seconds:.0f} s" if model.line_seconds >= 1 else description

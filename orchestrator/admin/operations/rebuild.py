@@ -114,7 +114,7 @@ class _Rebuild(Generic[S]):
                 return self._result(compared=True, differing=differing)
             await self._fold_to(ahead)
         reason = "it moves faster than it can be rebuilt"
-        raise Unavailable("projection", reason, "Try again when less happens")
+        raise Unavailable("projection", reason, "Try again when the fleet is less busy")
 
     async def _fold_to(self, offset: int) -> None:
         """Have the shadow at the offset of the live state.

@@ -109,7 +109,7 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
     """
     places = _git("rev-parse", "--path-format=absolute", "--show-toplevel", "--git-common-dir").split("\n")
     if len(places) != 2:
-        raise BadInput("container", f"{Path.cwd()} is in no git repository", "Run it in your project")
+        raise BadInput("container", f"{Path.cwd()} is not in a git repository", "Run it in your project")
     top, git_directory = map(Path, places)
     arguments = list(_with_real_paths(arguments, top))
     git = {entry.key: entry.value for entry in read_config(None, directory=top)}

@@ -142,7 +142,7 @@ def _end(name: str, process: psutil.Process, seconds: float) -> None:
                 return
             except PermissionError as error:
                 reason = f"process {process.pid}, which an earlier start left over, is another user's"
-                raise Unavailable(name, reason, f"Have it ended: sudo kill {process.pid}") from error
+                raise Unavailable(name, reason, f"Stop it: sudo kill {process.pid}") from error
         deadline = time.monotonic() + seconds
         while not _has_ended(process):
             if time.monotonic() > deadline:

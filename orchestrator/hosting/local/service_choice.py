@@ -143,7 +143,7 @@ def choose_redis(given: str, places: ServicePaths, force: Force = "") -> ChosenR
         if not redis_answers(given, _ANSWER_SECONDS):
             remedy = "Check CONVOY_REDIS and that it runs, or unset it"
             raise Unavailable(f"Redis at {given}", "it does not answer", remedy)
-        return ChosenRedis("given", given, "Redis: the one of CONVOY_REDIS.")
+        return ChosenRedis("given", given, "Redis: set by CONVOY_REDIS.")
     if force != "embedded" and places.compose is not None and places.uses_docker():
         docker = DockerRedis(places.compose)
         docker.start()

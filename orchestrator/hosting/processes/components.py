@@ -280,7 +280,9 @@ async def _check_models(role: Role, fleet: Fleet) -> None:
         if check.bad is not None:
             raise check.bad
         if check.note:
-            logger.warning("can't check whether %s knows key and model: %s", check.server, check.note)
+            logger.warning(
+                "can't check whether %s accepts the key and the model: %s", check.server, check.note
+            )
 
 
 async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:

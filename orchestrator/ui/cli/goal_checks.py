@@ -48,7 +48,7 @@ def check_quotes(arguments: Sequence[str]) -> None:
 
 def _check_options(arguments: Sequence[str]) -> None:
     if option := next(filter(_MISTYPED_OPTION.fullmatch, arguments), None):
-        raise BadInput("GOAL", f"{option!r} begins with a dash that is no hyphen", "Type the option again")
+        raise BadInput("GOAL", f"{option!r} begins with a dash that is not a hyphen", "Type the option again")
 
 
 def _check_strays(bare: Sequence[str], *, has_sentences: bool) -> None:
@@ -79,7 +79,7 @@ def check_goals(goals: Sequence[str]) -> None:
             remedy = "Put its option before it, as in --issue 12 --issue 15"
             raise BadInput("GOAL", f"{goal!r} is a number, not a goal", remedy)
         if goal == "help":
-            raise BadInput("GOAL", "'help' is no goal", "See `convoy help run`")
+            raise BadInput("GOAL", "'help' is not a goal", "See `convoy help run`")
         if goal in EVERYDAY:
             raise BadInput("GOAL", f"{goal!r} is a command, not a goal", f"Leave out `run`: convoy {goal}")
 

@@ -67,7 +67,7 @@ class RunOptions:
         typer.Option(
             min=0,
             metavar="TASKS",
-            help="Do so many tasks, show their diff and a forecast, and wait.",
+            help="Do this many tasks, show their diff and a forecast, and wait.",
             rich_help_panel=Panel.CAMPAIGN,
         ),
     ] = None

@@ -173,7 +173,7 @@ async def _poll(
         if view is None and before is None and clock() - changed_at > PROJECTION_SECONDS:
             reason = f"job {job_id} has not reached it after {PROJECTION_SECONDS:.0f} s"
             raise Unavailable(
-                "projection", reason, "Is `convoy projector` running? `convoy watch` takes the job up again"
+                "projection", reason, "Is `convoy projector` running? `convoy watch` resumes watching the job"
             )
         if view is not None:
             job = view.job

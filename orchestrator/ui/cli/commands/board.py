@@ -46,9 +46,7 @@ def board(
     ] = False,
     allowed_host: Annotated[
         list[str] | None,
-        typer.Option(
-            metavar="NAME", help="A further name by which browsers reach the board. May be repeated."
-        ),
+        typer.Option(metavar="NAME", help="Another name by which browsers reach the board. May be repeated."),
     ] = None,
 ) -> None:
     """Follow and steer a fleet in the browser, until you press Ctrl-C.

@@ -105,7 +105,7 @@ def retry_letters(
     ```
     """
     if bool(chosen) == everything:
-        raise BadInput("ID", "give ids or --all, one of them", "`convoy dlq list` shows the ids")
+        raise BadInput("ID", "give either ids or --all", "`convoy dlq list` shows the ids")
 
     async def work(fleet: Fleet) -> Sequence[Letter]:
         by_id = await letters(fleet)
@@ -115,7 +115,7 @@ def retry_letters(
 
     done = with_fleet(work)
     if not done:
-        stderr().print("There is nothing to put back: all dead letters were, or there are none.")
+        stderr().print("There is nothing to put back: no dead letter is waiting for a retry.")
     for letter in done:
         stdout().print(f"{letter.id} is back on {letter.told.topic}/{letter.told.partition}")
 

@@ -53,7 +53,7 @@ def migrate(
     old = next((before for before, after in known.items() if after == settings.prefix), settings.prefix)
     new = known.get(old, f"{old}-v1") if to is None else to
     if new == old or not re.fullmatch(PREFIX_PATTERN, new):
-        remedy = "Name another one than the old, of up to 100 letters, digits, dots and dashes"
+        remedy = "Name one that differs from the old, of up to 100 letters, digits, dots and dashes"
         raise BadInput("--to", f"{new!r} can't be the new prefix", remedy)
     stop_lingering(settings, _report)
     with terminating(), ExitStack() as stack:

@@ -64,7 +64,7 @@ def fix(
             callback=not_empty("PR", "Give its number or URL"),
         ),
     ] = None,
-    watch: Annotated[bool, typer.Option("--watch", help="Go on until it is merged or closed.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Continue until it is merged or closed.")] = False,
     budget: Annotated[
         float | None,
         typer.Option(
@@ -95,7 +95,9 @@ def fix(
     ```
     """
     if not all(map(math.isfinite, (budget or 0, interval))):
-        raise BadInput("--budget" if math.isfinite(interval) else "--interval", "it is no number", "Give one")
+        raise BadInput(
+            "--budget" if math.isfinite(interval) else "--interval", "it is not a number", "Give one"
+        )
     with stored_fleet(writes=True):
         work = with_fleet(lambda fleet: _find(fleet, pull_request))
         usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)

@@ -45,9 +45,7 @@ def _show(found: list[Rebuilt], differing: list[Rebuilt]) -> None:
     console.print(f"Rebuilt {len(found)} partitions from the log; {compared} had a live state.")
     for rebuilt in differing:
         names = ", ".join(plain(name) for name in rebuilt.fields[:NAMED])
-        console.print(
-            f"{rebuilt.projection}/{rebuilt.partition}: {rebuilt.differences} fields differed, such as {names}",
-            soft_wrap=True,
-        )
+        where = f"{rebuilt.projection}/{rebuilt.partition}"
+        console.print(f"{where}: {rebuilt.differences} fields differed, such as {names}", soft_wrap=True)
     if not differing:
         console.print("All live state was equal, byte for byte.")

@@ -48,7 +48,7 @@ _POLL_SECONDS = 0.1
 _KINDS = {
     "on_demand": "on demand; it stops after its last job and command",
     "standing": "standing; `convoy down` stops it",
-    "external": "the one of CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
+    "external": "set by CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
     "stopped": "not running",
 }
 _LINGERING = "on demand, and idle; it stops in {left}, or on `convoy down`"

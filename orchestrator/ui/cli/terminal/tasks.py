@@ -35,7 +35,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     job, state, task = view.job, view.state, view.state.task
     reason = state.reason or view.trouble or view.waiting
     goal = task.goal.partition("\n")[0]
-    calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they were kept long enough"
+    calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they have expired"
     yield f"task    {task.task_id}, round {task.round}: {goal}"
     yield f"for     {task.role} {task.path}"
     if state.control.escalated_from:

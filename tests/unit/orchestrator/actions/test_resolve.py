@@ -213,7 +213,7 @@ def test_a_clean_merge_that_was_refused_is_a_clash() -> None:
 
 def test_no_content_is_asked_for_if_nothing_clashes() -> None:
     found = opened_trees({"a": b"1\n2\n3\n4\n"}, {"a": b"0\n2\n3\n4\n"}, {"a": b"1\n2\n3\n5\n"})
-    with pytest.raises(BadInput, match="no file clashes"):
+    with pytest.raises(BadInput, match="no file conflicts"):
         choose(found, lambda _: b"mine\n")
     assert landed(found, take(found, ours=False)) == {"a": b"0\n2\n3\n5\n"}
 

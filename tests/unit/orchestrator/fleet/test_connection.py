@@ -173,6 +173,6 @@ def test_another_partition_count_than_that_of_the_topics_is_refused() -> None:
 
     asyncio.run(look(there))
     asyncio.run(look(Topics("q", 5)))
-    with pytest.raises(BadInput, match=r"p\.jobs has 12 partitions, the settings say 5") as caught:
+    with pytest.raises(BadInput, match=r"p\.jobs has 12 partitions, but the settings specify 5") as caught:
         asyncio.run(look(Topics("p", 5)))
     assert caught.value.remedy.startswith("Set CONVOY_PARTITIONS=12")

@@ -26,7 +26,7 @@ def test_it_may_be_a_boolean(given, wanted):
         ({"closes": [{"issue": 1, "task": "two"}]}, "no task has the id 'two'"),
         ({"base": "a b"}, "pull_request.base: 'a b' is not a branch name"),
         ({"title": "a\nb"}, "pull_request.title"),
-        ({"remote": "origin"}, "pull_request.remote: 'origin' is no URL"),
+        ({"remote": "origin"}, "pull_request.remote: 'origin' is not a URL"),
         ({"remote": "https://ann:secret@forge.invalid/a/b"}, "pull_request.remote: the URL holds a password"),
         ({"fork": "mine"}, "Give the fork's URL as `repository`"),
     ],

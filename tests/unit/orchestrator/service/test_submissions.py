@@ -82,7 +82,7 @@ BAD: Mapping[str, tuple[bytes, str, str]] = {
     "a number": (b"7", "job", "not a mapping"),
     "UTF-16": (text().decode().encode("utf-16"), "job", "not UTF-8"),
     "Latin-1": (json.dumps({**GOOD, "goal": "é"}, ensure_ascii=False).encode("latin-1"), "job", "not UTF-8"),
-    "half a character": (text(goal="\ud800"), "goal", "half a character"),
+    "half a character": (text(goal="\ud800"), "goal", "an unpaired surrogate"),
     "a name twice": (b'{"goal": "a", "goal": "b"}', "goal", "given twice"),
     "NaN": (text(budget={"usd": float("nan")}), "budget.usd", "nan is out of range"),
     "NaN for a text": (text(goal=float("inf")), "goal", "got `float`"),
@@ -95,7 +95,7 @@ BAD: Mapping[str, tuple[bytes, str, str]] = {
     "a relative path": (text(repository="shop"), "repository", "relative path"),
     "a home that does not exist": (text(repository="~nobody-here/x"), "repository", "relative path"),
     "an endless path": (text(repository="a" * 10_000), "repository", "10,000 characters"),
-    "half a character in a name": (text(**{"\ud800": 1}), "job", "half a character"),
+    "half a character in a name": (text(**{"\ud800": 1}), "job", "an unpaired surrogate"),
     "a nest": (text(files=json.loads("[" * 90 + "]" * 90)), "job", "nests deeper"),
     "an unknown role": (
         text(pipeline={"generate": ["isrot"]}),
@@ -103,7 +103,7 @@ BAD: Mapping[str, tuple[bytes, str, str]] = {
         "unknown role 'isrot'",
     ),
     "a huge one": (text(goal="x" * MAX_BYTES), "job", "bytes, more than"),
-    "a zero byte": (text(files=["*.py", "a\0b"]), "files[1]", "a zero byte"),
+    "a zero byte": (text(files=["*.py", "a\0b"]), "files[1]", "a NUL character"),
 }
 """What is submitted, the field that is named, and what is said of it."""
 

@@ -146,7 +146,7 @@ def test_convoy_toml_keeps_services_and_moves_their_commands(tmp_path):
         ("[services.'a b']", "'a b' is not a valid name"),
         ("[services.redis]\nvariables.PATH = '/x'", "the sandbox sets PATH"),
         ("[services.redis]\nvariables.'A=B' = ''", "'A=B' is not a valid name"),
-        ('[services.redis]\nvariables.A = "\\u0000"', "zero byte"),
+        ('[services.redis]\nvariables.A = "\\u0000"', "NUL character"),
         ("[services.postgres]\nvariables.PGPORT = '80'", "'80' is not a port"),
         ("[services.postgres]\nvariables.URL = 'postgres://a:b/c'", "Correct the port or the URL"),
         (f"[services.redis]\nready = '{'x' * 8001}'", "over 8,000 characters"),

@@ -66,7 +66,7 @@ def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -
         assert alone.grade is Grade.BAD and "s more, after 3 failures in a row" in alone.says
         assert "[[roles.a.next]]" in alone.remedy
         assert helped.grade is Grade.NOTE and "asked meanwhile" in helped.remedy
-        assert "30 requests a minute (50% of what is set" in slow.says and "a line of " in slow.says
+        assert "30 requests a minute (50% of what is set" in slow.says and "a queue of " in slow.says
         [state] = alone.models
         assert (state.provider, state.breaker, state.failures) == ("openai:m", "open", 3)
         assert 0 < state.open_seconds <= 29 and 400 < state.line_seconds <= 500
@@ -121,7 +121,7 @@ def test_keys_and_models_are_looked_up_and_nobody_without_a_model_is_spoken_of()
             assert known.grade is Grade.GOOD and known.says.endswith(":m")
             server.status = 503
             [note] = await look(None, role)
-            assert note.grade is Grade.NOTE and "can't be asked" in note.says and note.remedy
+            assert note.grade is Grade.NOTE and "could not be queried" in note.says and note.remedy
 
     asyncio.run(go())
 

@@ -222,7 +222,7 @@ def test_delays_are_shown_as_they_come_a_line_for_each_cause() -> None:
     assert list(verbose_events(JobView(world.state), JobView(world.state))) == []
     delayed, working = world.state, before
     assert standstill(delayed, ["generator"]).startswith("generator: 2 tasks delayed: HTTP 503")
-    assert "None is seen of generator" in standstill(working, ["git"])
+    assert "None was found for generator" in standstill(working, ["git"])
     assert standstill(working, ["generator"]).startswith("Waiting for role generator")
 
 

@@ -149,7 +149,7 @@ def test_several_goals_stay_several(repo, line):
         ("'Add paging' please", "'please' would be a goal"),
         ("'Add types to' web/src/a.js convoy.toml", "'web/src/a.js' would be a goal"),
         ("“Add paging”", "without quotes"),
-        ("—budget 5 'Add paging'", "no hyphen"),
+        ("—budget 5 'Add paging'", "not a hyphen"),
         ("15", "is a number"),  # after --issue 12
         ("jbo.yaml", "there is no file"),
         ("status", "is a command"),

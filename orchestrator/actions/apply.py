@@ -34,7 +34,7 @@ _WEAKENED = re.compile(r"^Convoy-Weakened\S*: .*$", re.MULTILINE)
 
 
 class ApplyOutcome(StrEnum):
-    """What `apply` has done."""
+    """The result of `apply`."""
 
     MERGED = "merged"
     SQUASHED = "squashed"
@@ -69,13 +69,13 @@ class ApplyTarget:
     is_applied: bool
 
 
-def find_apply_target(found: JobChanges, cache: Path) -> ApplyTarget | None:
+def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
     """Return the job's own working tree; None if it is not on this machine, or on no branch."""
-    if found.workspace is None:
+    if changes.workspace is None:
         return None
     try:
-        target = _open_target(found.workspace.base, None, cache)
-        commit, _ = result_commit(found, open_base(found.workspace.base, cache))
+        target = _open_target(changes.workspace.base, None, cache)
+        commit, _ = result_commit(changes, open_base(changes.workspace.base, cache))
         if not target.branch or commit not in target.repo:
             return None
         return ApplyTarget(target.root, target.branch, _lacking(target.repo, target.head, commit)[2])
@@ -114,12 +114,12 @@ async def apply(
 
 
 def _apply(
-    found: JobChanges, diff: JobDiff, base: Base, directory: Path | None, cache: Path, squash: bool
+    changes: JobChanges, diff: JobDiff, base: Base, directory: Path | None, cache: Path, squash: bool
 ) -> Applied:
     target, source = _open_target(base, directory, cache), open_base(base, cache)
     target.check_idle()
-    commit, notes = result_commit(found, source)
-    repo, head, short = target.repo, target.head, found.latest.job_id[:SHORT_ID]
+    commit, notes = result_commit(changes, source)
+    repo, head, short = target.repo, target.head, changes.latest.job_id[:SHORT_ID]
     if commit not in repo:
         target.fetch(source.repo.path, commit)
     if repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
@@ -128,15 +128,17 @@ def _apply(
     onto = target.branch or "the detached HEAD"
 
     def result(outcome: ApplyOutcome, summary: str, *more: str, conflicts: Sequence[str] = ()) -> Applied:
-        now, all_notes = target.current_commit(), (*found.notes, *more)
-        return Applied(found.latest.job_id, outcome, target.branch, now, tuple(conflicts), summary, all_notes)
+        now, all_notes = target.current_commit(), (*changes.notes, *more)
+        return Applied(
+            changes.latest.job_id, outcome, target.branch, now, tuple(conflicts), summary, all_notes
+        )
 
-    if diff.is_undone and _holds_all(new, found):
+    if diff.is_undone and _holds_all(new, changes):
         raise BadInput("job", f"{short} was undone", "Nothing is left to apply")
     if is_applied:
         return result(ApplyOutcome.ALREADY_APPLIED, f"Job {short} was applied to {onto} before", *notes)
-    notes = (*notes, *_other_jobs(new, found), *_commits_of_people(new))
-    title = trailers.one_line(job_title(found.jobs[0]), trailers.MAX_SUBJECT)
+    notes = (*notes, *_other_jobs(new, changes), *_commits_of_people(new))
+    title = trailers.one_line(job_title(changes.jobs[0]), trailers.MAX_SUBJECT)
     if squash:
         conflicts = target.squash(commit, _squash_message(title, commit, new), since)
     else:
@@ -192,18 +194,18 @@ def _last_squashed(repo: pygit2.Repository, head: str, commit: str) -> str | Non
     )
 
 
-def _holds_all(commits: Sequence[pygit2.Commit], found: JobChanges) -> bool:
+def _holds_all(commits: Sequence[pygit2.Commit], changes: JobChanges) -> bool:
     """Return whether these commits go back to the job's first change."""
-    first = found.own[0]
+    first = changes.own[0]
     named = (trailers.parse(trailers.text_of(commit)) for commit in commits)
     return any(
         trailer and (trailer.task, trailer.change) == (first.task_id, first.number) for trailer in named
     )
 
 
-def _other_jobs(commits: Sequence[pygit2.Commit], found: JobChanges) -> tuple[str, ...]:
+def _other_jobs(commits: Sequence[pygit2.Commit], changes: JobChanges) -> tuple[str, ...]:
     """Name the other jobs that have changes among these commits."""
-    own = {job.job_id for job in found.jobs}
+    own = {job.job_id for job in changes.jobs}
     named = (
         trailers.parse(trailers.text_of(commit))
         for commit in reversed(commits)
@@ -216,7 +218,7 @@ def _other_jobs(commits: Sequence[pygit2.Commit], found: JobChanges) -> tuple[st
     )
     if not others:
         return ()
-    jobs = f"job{'s' * (len(others) > 1)} {first_names(others, NAMED)}"
+    jobs = f"{'jobs' if len(others) > 1 else 'job'} {first_names(others, NAMED)}"
     return (f"The result builds on changes of {jobs}, which come with it",)
 
 

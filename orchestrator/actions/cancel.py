@@ -52,7 +52,7 @@ async def cancel_task(fleet: Fleet, wanted: str, reason: str = "", *, waits: boo
         waits: wait until it is known whether the task has stopped, or has landed first.
 
     Raises:
-        BadInput: there is no such task, or it is no author's.
+        BadInput: there is no such task, or it is not an author's.
         Unavailable: the orchestrator or the detector does not answer.
     """
     projection = fleet.jobs()

@@ -118,10 +118,10 @@ async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key:
     return job_id
 
 
-async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:
+async def workspace_of(fleet: Fleet, job_preview: Preview, job_id: str) -> str:
     """Return the workspace of a job that was just submitted; empty if the fleet's choice is not known yet."""
-    if looked.names_workspace:
-        return looked.spec.workspace
+    if job_preview.names_workspace:
+        return job_preview.spec.workspace
     try:
         async with asyncio.timeout(CHOICE_SECONDS):
             imported = await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
@@ -129,7 +129,7 @@ async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:
         return ""
     if imported is None:
         return ""
-    return imported.choice.workspace if imported.choice else looked.spec.workspace
+    return imported.choice.workspace if imported.choice else job_preview.spec.workspace
 
 
 async def _is_known(fleet: Fleet, job_id: str) -> bool:

@@ -153,7 +153,7 @@ class AsyncClient:
                 return await read_job_view(fleet, await find_job(fleet.jobs(), job.job_id))
 
             while True:
-                view = await self._control.read_patiently(read)
+                view = await self._control.read_through_outage(read)
                 if seen != (seen := (view.job.facts, view.observed)):
                     yield report_of(view, fleet.now())
                 if view.job.ended or clock() >= deadline:

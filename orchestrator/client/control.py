@@ -28,7 +28,7 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import (
     preview_here,
     submit_job,
 )
-from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_patiently
+from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import (
     FleetGrant,
     Say,
@@ -98,9 +98,9 @@ class JobControl:
         """Whether a local fleet waits for a service or for disk space."""
         return is_disturbed(self.settings)
 
-    async def read_patiently(self, read: Callable[[], Awaitable[T]]) -> T:
+    async def read_through_outage(self, read: Callable[[], Awaitable[T]]) -> T:
         """Read from Redis, and wait for it if a local fleet is restarting it."""
-        return await read_patiently(read, self.settings)
+        return await read_through_outage(read, self.settings)
 
     def steering(self, fleet: Fleet) -> Steering:
         return Steering(fleet, self.settings, self.say)

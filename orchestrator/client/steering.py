@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.outages import read_patiently
+from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import Say
 from codeconvoy.orchestrator.views.lookup import default_recipient, find_job, find_job_or_task
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -97,7 +97,7 @@ class Steering:
 
     async def _poll_end(self, job_id: str, seconds: float) -> JobState | None:
         async def ended_job() -> JobState | None:
-            job = await read_patiently(partial(self.fleet.jobs().job, job_id), self.settings)
+            job = await read_through_outage(partial(self.fleet.jobs().job, job_id), self.settings)
             return job if job is not None and job.ended else None
 
         return await wait_for(ended_job, seconds)

@@ -1,7 +1,7 @@
 """How a command finds its fleet: by the settings, or by the file DIR/fleet.json.
 
-`convoy up` writes down where its broker and Redis are; any other command that is run in the same
-directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS says otherwise.
+`convoy up` records the addresses of its broker and Redis; any other command that is run in the same
+directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS is set.
 """
 
 import os
@@ -40,7 +40,7 @@ from codeconvoy.workers.runtime.bus.protocol import Bus
 
 FLEET_FILE = "fleet.json"
 CLIENT = "client"
-"""The kind of a process that is no part of the fleet, such as a command."""
+"""The kind of a process that is not part of the fleet, such as a command."""
 START_SECONDS = 30.0
 """How long a process of the fleet waits for an answer of a broker to which a whole fleet connects at once."""
 _SECRET_OPTION = re.compile(r"password|secret|token|\.key\.pem|oauthbearer\.config|jaas", re.IGNORECASE)
@@ -106,7 +106,7 @@ def find_connection(settings: Settings) -> Connection:
     offsets of its own broker's log.
 
     Raises:
-        Unavailable: neither says where they are.
+        Unavailable: neither has their addresses.
         BadInput: fleet.json can't be read.
     """
     explicit = settings.model_fields_set
@@ -145,7 +145,7 @@ def credentials_of(
 ) -> Credentials:
     """Return the keys that the roles may use, by name.
 
-    Those of the models' vendors are settings; one that a role's option `key` names is
+    The keys of model vendors are settings; a key that a role's option `key` names is
     NAME_API_KEY in the environment.
     """
     accounts = accounts_of(settings, roles, environment)
@@ -180,7 +180,7 @@ def find_redactor(environment: Mapping[str, str]) -> Redactor:
         roles |= roles_of(settings)
         redis = find_connection(settings).redis
     except ConvoyError:
-        pass  # Whoever asked meets the same error, and tells it. What could be read is known all the same.
+        pass  # The caller gets the same error, and reports it. The secrets read so far are still redacted.
     return redactor_of(settings, roles, environment, redis)
 
 
@@ -199,7 +199,7 @@ def roles_of(settings: Settings) -> Mapping[str, Role]:
 
 async def check_partitions(bus: Bus, topics: Topics) -> None:
     """Check that the logs have the partition count of the settings. With another count, a file or a job would
-    be looked for in the wrong partition. Topics that do not exist yet are no fault.
+    be looked for in the wrong partition. Topics that do not exist yet are ignored.
 
     Raises:
         BadInput: a topic has another count, or needs a migration.

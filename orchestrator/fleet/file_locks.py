@@ -24,7 +24,7 @@ def is_locked(path: Path) -> bool:
         return False
     try:
         with path.open("rb") as file:
-            # Shared, so that those who look at the same time don't find each other.
+            # Shared, so that concurrent probes don't mistake each other for the holder.
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except FileNotFoundError:
         return False

@@ -164,7 +164,7 @@ class Fleet:
             names: only these topics; None: all.
 
         Raises:
-            BadInput: a topic has another partition count than the settings say, or needs a migration.
+            BadInput: a topic's partition count differs from the settings, or needs a migration.
             Unavailable: the broker can't be reached, or one is missing and this user may not create it.
         """
         settings = {
@@ -181,7 +181,7 @@ class Fleet:
 
 
 def wrong_partitions(topics: Topics, counts: Mapping[str, int]) -> BadInput | None:
-    """Return the error to raise if a topic has another partition count than the settings say."""
+    """Return the error to raise if a topic's partition count differs from the settings."""
     # Users' clients may have created these before the first process of the fleet. No history depends on them.
     any_count = {topics.submissions, topics.submission_answers}
     for name, count in counts.items():

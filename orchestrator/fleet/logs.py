@@ -24,7 +24,7 @@ EXPORTERS = (
     "opentelemetry.exporter.otlp.proto.http.trace_exporter",
     "opentelemetry.sdk._shared_internal",
 )
-"""The loggers of what sends spans away: it complains of each batch that it could not send."""
+"""The loggers of the span exporter, which logs each batch that it could not send."""
 _NUMBERS = re.compile(r"\d+")
 
 
@@ -84,7 +84,7 @@ def log_to_stderr(level: str, redact: Redact, traced: logging.Filter | None = No
 
 def _thread_ended(args: threading.ExceptHookArgs) -> None:
     name = args.thread.name if args.thread is not None else "unknown"
-    # A client in C may have raised what is no exception: it can't be formatted as one.
+    # A client in C may have raised an object that is not an exception: it can't be formatted as one.
     stack = "".join(traceback.format_tb(args.exc_traceback))
     logger.error("thread %s has ended: %r\n%s", name, args.exc_value or args.exc_type, stack)
 

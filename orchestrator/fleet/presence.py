@@ -56,7 +56,7 @@ def presence_of(role: Role) -> Presence:
 def _server(role: Role) -> str:
     if (cloud := cloud_of(role)) is not None:
         return f"{TITLES[cloud.platform]} at {host_of(url_of(role))}"
-    return host_of(url_of(role)) + " without a key" * (role.options.get("key") == NO_KEY)
+    return host_of(url_of(role)) + (" without a key" if role.options.get("key") == NO_KEY else "")
 
 
 async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
@@ -66,7 +66,7 @@ async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
     shared = _digest_shares(fleet.settings.sandbox.files, fleet.settings.sandbox.variables)
     presence = msgspec.json.encode(msgspec.structs.replace(described, shared=shared))
     while not stop.is_set():
-        with suppress(RedisError, OSError):  # while Redis is unavailable, nobody can look either
+        with suppress(RedisError, OSError):  # while Redis is unavailable, the key can't be read either
             await fleet.redis.set(_key(fleet, role), presence, ex=KEEP_SECONDS)
         await sleep_unless(stop, ANNOUNCE_SECONDS)
 

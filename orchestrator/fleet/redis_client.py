@@ -26,11 +26,11 @@ REDIS_CONNECTIONS = 32
 
 
 class Cancellable(AbstractConnection):
-    """A connection on which a task that is cancelled ends.
+    """A connection that never swallows the cancellation of a task.
 
     redis-py writes within `asyncio.wait_for`, which before Python 3.12 swallows a cancellation that comes
     in the moment in which the write ends (python/cpython issue 86296): a deadline would be missed, and
-    whoever waits for the end of what it has cancelled would wait for ever.
+    a caller that awaits the cancelled task would wait for ever.
     """
 
     async def send_packed_command(
@@ -64,10 +64,10 @@ def open_redis(url: str) -> Redis:
     """Create a client that never has a command executed twice, never waits for ever, and follows a failover.
 
     Raises:
-        BadInput: it is no URL of a Redis.
+        BadInput: it is not a Redis URL.
     """
     try:
-        # Whoever finds all connections in use waits for one: hundreds of tasks may ask at once.
+        # If all connections are in use, a caller waits: hundreds of tasks may need one at once.
         pool = FailoverPool.from_url(
             url,
             max_connections=REDIS_CONNECTIONS,
@@ -75,8 +75,8 @@ def open_redis(url: str) -> Redis:
             retry=Retry(NoBackoff(), 0),
             socket_connect_timeout=CONNECT_SECONDS,
             socket_timeout=REDIS_SECONDS,
-            # With them, redis-py 8.1 does not look whether a connection that it kept was closed meanwhile:
-            # long after a restart of Redis each one that is left would fail somebody's command.
+            # With them, redis-py 8.1 does not check whether a pooled connection was closed:
+            # long after a restart of Redis each stale connection would fail one command.
             maint_notifications_config=MaintNotificationsConfig(enabled=False),
         )
         pool.connection_class = _CANCELLABLE[pool.connection_class]
@@ -89,7 +89,7 @@ def open_redis(url: str) -> Redis:
 
 
 async def check_redis(redis: Redis) -> None:
-    """See that Redis answers, and is no cluster.
+    """Check that Redis answers, and does not run in cluster mode.
 
     Raises:
         Unavailable: it does not, or is one.
@@ -110,7 +110,7 @@ def redis_unavailable(error: Exception) -> Unavailable:
 
 
 def unavailable(reason: str) -> Unavailable:
-    """Redis failed for this reason. Its own words decide which remedy is named."""
+    """Return the error for a failure of Redis. The remedy is chosen by Redis's own message."""
     remedy = next((remedy for fragment, remedy in _REMEDIES if fragment in reason), _UNREACHED)
     return Unavailable("Redis", reason, remedy)
 

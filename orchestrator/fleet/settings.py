@@ -75,10 +75,10 @@ def _split_at(separators: str) -> BeforeValidator:
     return BeforeValidator(split)
 
 
-def _check_shown_path(given: str) -> str:
-    path = os.path.normpath(os.path.expanduser(given))
+def _check_shown_path(text: str) -> str:
+    path = os.path.normpath(os.path.expanduser(text))
     if not os.path.isabs(path) or path.rstrip("/") in ("", "/tmp", "/home", "/etc", "/proc", "/dev", "/sys"):
-        raise ValueError(f"{given!r} must be an absolute path, and not one of a sandbox's own directories")
+        raise ValueError(f"{text!r} must be an absolute path, and not one of a sandbox's own directories")
     return path
 
 
@@ -270,7 +270,7 @@ class Settings(BaseSettings):
         }
 
 
-def load_settings(**given: object) -> Settings:
+def load_settings(**overrides: object) -> Settings:
     """Return the settings: what is given (options of the command line) over the environment.
 
     Raises:
@@ -278,7 +278,7 @@ def load_settings(**given: object) -> Settings:
             which may be a secret, is not shown.
     """
     try:
-        settings = Settings(**given)  # type: ignore[arg-type]
+        settings = Settings(**overrides)  # type: ignore[arg-type]
         prefix = migrated_prefixes(settings.data, settings.kafka).get(settings.prefix)
         return settings.model_copy(update={"prefix": prefix}) if prefix else settings
     except ValidationError as error:

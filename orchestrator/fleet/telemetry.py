@@ -1,11 +1,11 @@
 """Sends spans to an OpenTelemetry collector, if the settings name one.
 
 Off unless CONVOY_OTEL_ENDPOINT is set: then the SDK, an extra of this package, is not even imported. No
-provider is made global; what is told goes to the one that is handed on. The SDK's own variables for what
-is sent, and how (OTEL_TRACES_SAMPLER, OTEL_EXPORTER_OTLP_HEADERS, OTEL_RESOURCE_ATTRIBUTES and so on), hold.
+provider is made global; spans go to the one that is passed explicitly. The SDK's own variables for what
+is sent, and how (OTEL_TRACES_SAMPLER, OTEL_EXPORTER_OTLP_HEADERS, OTEL_RESOURCE_ATTRIBUTES and so on), apply.
 
-Spans wait in a bounded queue for a thread that sends them. A collector that is away costs spans, never
-work; at the end it is waited for a few seconds.
+Spans wait in a bounded queue for a thread that sends them. An unavailable collector loses spans, never
+work; at exit the process waits a few seconds for it.
 """
 
 import logging
@@ -73,7 +73,7 @@ def exporting(exporter: "SpanExporter", process: str, instance: str) -> Iterator
     try:
         yield Tracing(provider.get_tracer(SERVICE, version(SERVICE)))
     finally:
-        # The SDK's own patience is half a minute.
+        # The SDK's default timeout is half a minute.
         ending = threading.Thread(target=provider.shutdown, name="spans-end", daemon=True)
         ending.start()
         ending.join(END_SECONDS)

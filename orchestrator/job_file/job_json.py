@@ -15,7 +15,7 @@ def parse_json(text: bytes) -> JobSpec:
     """The job that JSON text asks for. Its values are not checked, only their types.
 
     Raises:
-        BadInput: it is no JSON or no job; the field is the part that is wrong.
+        BadInput: it is not JSON or not a job; the field is the part that is wrong.
     """
     return as_spec(decode_submission(text))
 
@@ -49,7 +49,7 @@ def _decoded(text: bytes) -> Any:
 
 
 def _fields(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
-    """An object, which Python would build from the last of two equal names."""
+    """Build an object, and refuse a repeated name: Python would keep its last value."""
     fields: dict[str, Any] = {}
     for name, value in pairs:
         if name in fields:

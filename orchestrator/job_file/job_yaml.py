@@ -24,7 +24,7 @@ from codeconvoy.schemas.named_checks import (
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 
 MAX_BYTES = MAX_RECORD_BYTES // 2
-"""Of a job file. A spec must fit a record, beside what else is in it."""
+"""The size limit of a job file. A spec must fit into a record, with the record's other fields."""
 MAX_DEPTH = 20
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 """Half a character can be in no record, a zero byte in no commit."""
@@ -50,19 +50,19 @@ _AS_THEY_ARE = frozenset({"repository", "ref", "branch"})
 def parse(text: bytes) -> JobSpec:
     """The job that YAML text asks for.
 
-    Aliases are refused: a few hundred bytes of them stand for gigabytes.
+    Aliases are refused: a few hundred bytes of them can expand to gigabytes.
 
     Raises:
-        BadInput: it is no YAML or no job; the field says where.
+        BadInput: it is not YAML or not a job; the field is the part that is wrong.
     """
     return as_spec(_yaml(text))
 
 
 def as_spec(raw: object) -> JobSpec:
-    """The job that decoded YAML or JSON stands for.
+    """Convert decoded YAML or JSON to a job.
 
     Raises:
-        BadInput: it is no job; the field is the part that is wrong.
+        BadInput: it is not a job; the field is the part that is wrong.
     """
     if not isinstance(raw, dict):
         raise BadInput("job", "it is not a mapping of fields to values", "Begin with `repository`")
@@ -183,7 +183,7 @@ def _one_line(error: yaml.YAMLError) -> str:
 
 
 def _explained(raw: dict[str, Any], error: msgspec.ValidationError) -> BadInput:
-    """msgspec's complaint, in the words of the file."""
+    """Reword an error of msgspec in the terms of the job file."""
     text = str(error)
     at = _FIELD.search(text)
     reason = text[: at.start()] if at else text

@@ -45,7 +45,7 @@ from codeconvoy.workers.git.source import Local, check_ref, locate
 from codeconvoy.workers.isolation.services.presets import service_problems
 
 DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
-"""What may settle a conflict for which no person came."""
+"""The strategies that may resolve a conflict if no person does so in time."""
 DECISIVE = DEFAULTS | {Strategy.HUMAN}
 """Strategies that end every conflict: nothing is tried after them."""
 MAX_SECONDS = 365 * 86_400
@@ -59,7 +59,7 @@ def load(path: Path) -> JobSpec:
     A relative path starts from the file's own directory, wherever the command is run.
 
     Raises:
-        BadInput: the file can't be read, is no YAML or is no job; nothing else is checked here.
+        BadInput: the file can't be read, is not YAML or is not a job; nothing else is checked here.
     """
     try:
         with path.open("rb") as file:
@@ -131,7 +131,7 @@ def spec_of_goals(
 
 
 def check(spec: JobSpec, roles: Mapping[str, Role]) -> None:
-    """Refuse a job that can't be done as it stands.
+    """Refuse a job that can't be run as written.
 
     Args:
         spec: what was asked for.
@@ -206,7 +206,7 @@ def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: s
     """Check a job's `check_report` and `recheck`.
 
     Raises:
-        BadInput: one lacks what it builds on, or the report is no file in the repository.
+        BadInput: one lacks what it builds on, or the report is not a file in the repository.
     """
     if recheck and not report:
         raise BadInput("recheck", "only a report names the failed tests", "Set check_report, too")
@@ -305,7 +305,7 @@ def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 
 
 def _escalation(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """The stronger role must be able to do each task, and be another one than has failed."""
+    """The stronger role must be able to do each task, and must differ from the role that has failed."""
     if not (name := spec.escalate):
         return
     yield from _role(name, "escalate", RoleKind.EDIT, roles)
@@ -365,7 +365,7 @@ def _strategies(spec: JobSpec) -> Iterator[BadInput]:
 
 
 def _overwriting(spec: JobSpec, lists: Iterable[tuple[str, Sequence[Strategy]]]) -> Iterator[BadInput]:
-    """Who may overwrite what he has not seen asks for no strong consistency."""
+    """Refuse strong consistency together with a strategy that overwrites unseen changes."""
     if spec.consistency is not Consistency.STRONG:
         return
     for field, strategies in lists:
@@ -379,7 +379,7 @@ def _overwriting(spec: JobSpec, lists: Iterable[tuple[str, Sequence[Strategy]]])
 
 
 def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """Who merges is there, and somebody does its work: a merger that ships has no provider yet."""
+    """Check that the merger role exists and has a provider. The built-in merger has none by default."""
     if not _merges(spec):
         return
     name = spec.pipeline.merge
@@ -425,7 +425,7 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
 
 
 def _merges(spec: JobSpec) -> bool:
-    """True where a merger may be asked."""
+    """Return whether the job may ask a merger."""
     lists = (spec.strategies, *(override.strategies for override in spec.overrides))
     return any(Strategy.SEMANTIC in strategies for strategies in lists)
 

@@ -18,7 +18,7 @@ _FIELDS = (
 
 
 def read_command(fields: Mapping[str, object]) -> TaskCommand:
-    """Return the command that decoded JSON stands for.
+    """Convert decoded JSON to a command.
 
     Raises:
         BadInput: a field is missing, unknown or wrong.

@@ -181,11 +181,11 @@ class JobMetrics(Collector, Observer[JobState]):
         self._conflicts.inc(after.conflicts - before.conflicts)
         self._rejections.inc(after.failed_checks - before.failed_checks)
         self._stale_reads.inc(after.stale_reads - before.stale_reads)
-        for outcome, number in _more(before.proposals, after.proposals):
+        for outcome, number in _increases(before.proposals, after.proposals):
             self._proposals.labels(outcome).inc(number)
-        for strategy, number in _more(before.resolved, after.resolved):
+        for strategy, number in _increases(before.resolved, after.resolved):
             self._resolutions.labels(strategy, "resolved").inc(number)
-        for strategy, number in _more(before.unresolved, after.unresolved):
+        for strategy, number in _increases(before.unresolved, after.unresolved):
             self._resolutions.labels(strategy, "failed").inc(number)
 
     # Gauges -------------------------------------------------------------------------------------
@@ -239,6 +239,6 @@ def _role_of(state: TaskState) -> str:
     return merge_role(state.task.terms, state.merge.merge.strategy) if state.merge else MERGE_ROLE
 
 
-def _more(before: Mapping[str, int], after: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+def _increases(before: Mapping[str, int], after: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     """Return the names whose count has grown, each with its increase."""
     return ((name, n - before.get(name, 0)) for name, n in after.items() if n != before.get(name, 0))

@@ -1,7 +1,7 @@
 """Accepts jobs and commands from anybody. Reads `submissions`, answers on `submissions.answers`.
 
-A submission that is no job is answered here. Of all others the job's fold decides: they may name a job that
-exists, and whether one can begin is known once its repository has been read.
+An invalid submission is answered here. The job's fold answers all others: they may name a job that
+exists, and whether a job can begin is known once its repository has been read.
 """
 
 import logging
@@ -40,7 +40,7 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
     """Return the job that a submission asks for.
 
     Raises:
-        BadInput: it is no job, or can't be done as it stands.
+        BadInput: it is not a job, or can't be run as written.
     """
     spec = resolve_planner(parse_json(value), roles)
     check_absolute(spec)
@@ -111,8 +111,8 @@ class Submissions(FoldConsumer[int]):
         submission = Submission(key=key_bytes(record.key), partition=record.partition, offset=record.offset)
         try:
             return state + 1, (self._submitted(submission, record.value, now),)
-        except BadInput as bad:
-            refusal = Refusal.of(bad)
+        except BadInput as error:
+            refusal = Refusal.of(error)
         except Exception as error:
             # Anybody writes here: no record may stop the partition, whatever was not thought of.
             logger.exception("checking submission %s/%s failed", record.partition, record.offset)

@@ -9,7 +9,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.roles.factory import check_role
 
 
-async def obstacles_of(fleet: Fleet, roles: Sequence[str], *, starts_workers: bool) -> Mapping[str, str]:
+async def why_roles_cannot_run(
+    fleet: Fleet, roles: Sequence[str], *, starts_workers: bool
+) -> Mapping[str, str]:
     """Return why each of these roles can't work now, with the remedy. Roles that can are left out.
 
     `starts_workers`: a missing worker is started on this machine, as in a fleet on demand.
@@ -18,11 +20,11 @@ async def obstacles_of(fleet: Fleet, roles: Sequence[str], *, starts_workers: bo
     absent = [name for name in roles if name not in running]
     if not starts_workers:
         return {name: f"No worker is running. Start one: convoy worker {name}" for name in absent}
-    reasons = await asyncio.gather(*(asyncio.to_thread(_obstacle, fleet, name) for name in absent))
+    reasons = await asyncio.gather(*(asyncio.to_thread(_why_role_cannot_run, fleet, name) for name in absent))
     return {name: reason for name, reason in zip(absent, reasons, strict=True) if reason}
 
 
-def _obstacle(fleet: Fleet, name: str) -> str:
+def _why_role_cannot_run(fleet: Fleet, name: str) -> str:
     if name not in fleet.roles:
         return "There is no such role. `convoy roles` lists them"
     try:

@@ -88,20 +88,20 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
     )
 
 
-def find_conflict(found: Sequence[OpenConflict], wanted: str | None) -> OpenConflict:
+def find_conflict(conflicts: Sequence[OpenConflict], wanted: str | None) -> OpenConflict:
     """Return the conflict of a file, or of the task whose id begins with `wanted`; the only one for None.
 
     Raises:
         BadInput: there is none, or there are several.
     """
     if wanted is None:
-        if len(found) != 1:
-            reason = f"{len(found)} conflicts are open" if found else "no conflict is open"
+        if len(conflicts) != 1:
+            reason = f"{len(conflicts)} conflicts are open" if conflicts else "no conflict is open"
             raise BadInput("CONFLICT", reason, "`convoy conflicts list` shows files and tasks")
-        return found[0]
+        return conflicts[0]
     chosen = [
         conflict
-        for conflict in found
+        for conflict in conflicts
         if wanted in (conflict.path, *conflict.files) or conflict.task_id.startswith(wanted)
     ]
     if not chosen:

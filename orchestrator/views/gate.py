@@ -28,7 +28,7 @@ def queue_places(gate: GateState | None) -> dict[str, str]:
     checked = {task for run in gate.running for task in run.tasks}
     return {
         entry.task_id: f"{place} of {len(gate.queue)} at the gate"
-        + ", being checked" * (entry.task_id in checked)
+        + (", being checked" if entry.task_id in checked else "")
         for place, entry in enumerate(gate.queue, 1)
     }
 

@@ -80,7 +80,7 @@ class JobReport:
                 *(f"question {question.task_id} {question.number}" for question in self.questions),
                 *(f"vote {decision.task_id}" for decision in self.decisions),
                 *(f"conflict {task_id}" for task_id in self.conflicts),
-                *[f"pilot {self.job_id}"] * has_pilot,
+                *([f"pilot {self.job_id}"] if has_pilot else []),
             )
         )
 
@@ -99,8 +99,8 @@ class JobEvent:
         count = f", {campaign.left} problems left" if campaign and campaign.is_counted else ""
         return (
             f"job {job.status}{count}"
-            + ", needs you" * bool(job.requests)
-            + f": {job.reason}" * bool(job.reason)
+            + (", needs you" if job.requests else "")
+            + (f": {job.reason}" if job.reason else "")
         )
 
 

@@ -145,25 +145,27 @@ async def read_job_diff(fleet: Fleet, job: JobState, *, with_binary: bool = True
     return await diff_of(fleet, await read_job_changes(fleet, job), with_binary=with_binary)
 
 
-async def diff_of(fleet: Fleet, found: JobChanges, *, with_binary: bool = True) -> JobDiff:
+async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = True) -> JobDiff:
     """Do what `read_job_diff` does, for changes that are loaded already."""
-    own = found.own
+    own = job_changes.own
     numbers = {change.number for change in own}
     paths = sorted({file.path for change in own for file in change.files})
-    versions = await _read_versions(fleet, found.workspace, paths, numbers) if found.workspace else {}
+    versions = (
+        await _read_versions(fleet, job_changes.workspace, paths, numbers) if job_changes.workspace else {}
+    )
     sides = await asyncio.to_thread(lambda: {path: _sides(versions[path], numbers) for path in paths})
     changed = {path: file for path, file in sides.items() if file.before.entry != file.after.entry}
-    was_undone, notes = not numbers.isdisjoint(found.undoes), found.notes
+    was_undone, notes = not numbers.isdisjoint(job_changes.undoes), job_changes.notes
     if was_undone:
         notes.append("A part of the job was undone" if changed else "The job was undone")
     if mixed := [path for path, file in changed.items() if file.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)
-    return JobDiff(found.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
+    return JobDiff(job_changes.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
 
 
 async def writer_of(
-    fleet: Fleet, found: JobChanges, path: str, line: int
+    fleet: Fleet, job_changes: JobChanges, path: str, line: int
 ) -> tuple[JobState, TaskState] | None:
     """Return the author of a line in a job's diff, with its job.
 
@@ -171,16 +173,16 @@ async def writer_of(
     """
     authors = {
         change.number: (job, state)
-        for change in found.own
-        for job in found.jobs
+        for change in job_changes.own
+        for job in job_changes.jobs
         if any(file.path == path for file in change.files)
         and (state := job.tasks.get(change.task_id)) is not None
         and kind_of(state.task.work).takes_messages
     }
-    if not authors or found.workspace is None:
+    if not authors or job_changes.workspace is None:
         return None
-    numbers = {change.number for change in found.own}
-    versions = (await _read_versions(fleet, found.workspace, [path], numbers))[path]
+    numbers = {change.number for change in job_changes.own}
+    versions = (await _read_versions(fleet, job_changes.workspace, [path], numbers))[path]
     writers = await asyncio.to_thread(writers_of, [file.content or b"" for file in versions])
     change = versions[writers[line - 1]].change if 0 < line <= len(writers) else 0
     return authors.get(change) or authors[max(authors)]

@@ -181,7 +181,7 @@ class JobView:
 
     @property
     def changed_tests(self) -> list[str]:
-        """The tests that were adapted to the code. They are no findings."""
+        """The tests that were adapted to the code. They are not findings."""
         return list(dict.fromkeys(name for state in self._not_taken_back() for name in state.changed_tests))
 
     def _not_taken_back(self) -> list[TaskState]:

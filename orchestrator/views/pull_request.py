@@ -161,10 +161,10 @@ class WorkspaceReport:
     def _cost(self) -> str:
         exact = [job for job in self.jobs if has_ledger(job)]
         usd = sum(job_cost(job, job.usd) for job in self.jobs)
-        jobs = f"{len(self.jobs)} job{'s' * (len(self.jobs) > 1)}"
+        jobs = f"{len(self.jobs)} job{'s' if len(self.jobs) > 1 else ''}"
         if not usd:
             return f"No cost was reported in {jobs}."
-        return f"{'At least ' * (len(exact) < len(self.jobs))}{dollars(usd)} in {jobs}."
+        return f"{'At least ' if len(exact) < len(self.jobs) else ''}{dollars(usd)} in {jobs}."
 
 
 def _spec_of(job: JobState) -> JobSpec:

@@ -20,26 +20,26 @@ class ResultCommit(NamedTuple):
     """Sentences about what people have done to the branch."""
 
 
-def result_commit(found: JobChanges, source: Source) -> ResultCommit:
+def result_commit(job_changes: JobChanges, source: Source) -> ResultCommit:
     """Return the tip of the result branch, or the job's last commit if later jobs have continued it.
 
     Raises:
         BadInput: nothing of the job was published, or git has pruned it.
         Unavailable: the repository can't be reached.
     """
-    view, short = found.workspace, found.latest.job_id[:SHORT_ID]
-    if view is None or view.published is None or view.published.change < found.own[0].number:
+    view, short = job_changes.workspace, job_changes.latest.job_id[:SHORT_ID]
+    if view is None or view.published is None or view.published.change < job_changes.own[0].number:
         raise BadInput("job", f"nothing of {short} is on its branch", f"Try `convoy publish {short}`")
-    branch, last = view.base.branch, min(_last_needed(found), view.published.change)
+    branch, last = view.base.branch, min(_last_needed(job_changes), view.published.change)
     tip = branch_tip(source, branch)
     on_branch = _commits_by_change(source, view.name, view.base.commit, tip)
     is_rewritten = tip is not None and not contains(source.repo, tip, view.published.commit)
-    if tip is not None and _holds_work(found, source, view.base.commit, tip):
-        notes = (f"{branch} was rewritten, and is taken as it is now",) * is_rewritten
-        later = (change for change in found.changes[last:] if not change.commit)
+    if tip is not None and _holds_work(job_changes, source, view.base.commit, tip):
+        notes = (f"{branch} was rewritten, and is taken as it is now",) if is_rewritten else ()
+        later = (change for change in job_changes.changes[last:] if not change.commit)
         if not any(change.number in on_branch for change in later):
             return ResultCommit(tip, notes)
-        if earlier := [number for number in on_branch if found.own[0].number <= number <= last]:
+        if earlier := [number for number in on_branch if job_changes.own[0].number <= number <= last]:
             return ResultCommit(on_branch[max(earlier)], notes)
     published = _commits_by_change(source, view.name, view.base.commit, view.published.commit)
     what = f"{branch} was deleted or renamed" if tip is None else f"{branch} no longer holds the job"
@@ -52,12 +52,14 @@ def result_commit(found: JobChanges, source: Source) -> ResultCommit:
     )
 
 
-def _last_needed(found: JobChanges) -> int:
+def _last_needed(job_changes: JobChanges) -> int:
     """Return the last change of the result: it has passed the job's check, and lacks no later undo."""
-    checked = (job.published.change for job in found.jobs if job.published)
-    last = max([found.own[-1].number, *checked])
-    first_changes = {change.job_id: change.number for change in reversed(found.changes) if not change.commit}
-    for number, job_id in sorted(found.undoes.items()):
+    checked = (job.published.change for job in job_changes.jobs if job.published)
+    last = max([job_changes.own[-1].number, *checked])
+    first_changes = {
+        change.job_id: change.number for change in reversed(job_changes.changes) if not change.commit
+    }
+    for number, job_id in sorted(job_changes.undoes.items()):
         if first_changes.get(job_id, number) <= last:
             last = max(last, number)
     return last
@@ -72,9 +74,9 @@ def _commits_by_change(source: Source, workspace: str, base: str, tip: str | Non
     return commits
 
 
-def _holds_work(found: JobChanges, source: Source, base: str, tip: str) -> bool:
+def _holds_work(job_changes: JobChanges, source: Source, base: str, tip: str) -> bool:
     """Return whether a branch has work of the job: by a task's id or, after a new message, by a content."""
-    own = found.own
+    own = job_changes.own
     task_ids = {change.task_id for change in own}
     if any(not task_ids.isdisjoint(text_of(commit).split()) for commit in walk(source.repo, tip, [base])):
         return True

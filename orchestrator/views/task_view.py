@@ -60,15 +60,15 @@ class TaskView:
     @property
     def status(self) -> str:
         """The phase of an open task, or how it has ended, such as `landed`."""
-        return self._standing[0]
+        return self._status_and_detail[0]
 
     @property
     def detail(self) -> str:
         """One line that explains `status`."""
-        return first_line(self._standing[1])
+        return first_line(self._status_and_detail[1])
 
     @cached_property
-    def _standing(self) -> tuple[str, str]:
+    def _status_and_detail(self) -> tuple[str, str]:
         state = self.state
         if self.wait is not None:
             return self.wait.phase, self.wait.reason

@@ -64,7 +64,7 @@ def describe_overlap(overlap: Overlap) -> str:
 
 def describe_link(link: PullRequestLink) -> str:
     """Return the address of a pull request, with what its user should know."""
-    notes = "; ".join(filter(None, ("draft" * (link.is_draft and not link.problem), link.note)))
+    notes = "; ".join(filter(None, ("draft" if link.is_draft and not link.problem else "", link.note)))
     return f"{link.url} ({notes})" if link.url and notes else link.url or notes
 
 

@@ -178,11 +178,11 @@ def awaited_roles(job: JobState) -> set[str]:
 
 
 def standstill(job: JobState, observed: Observations) -> str:
-    """Return the most telling reason why a job makes no progress, with the command that helps."""
-    return next(_obstacles(job, observed), "No task is open. See `convoy doctor`")
+    """Return the most likely reason why a job makes no progress, with the command that helps."""
+    return next(_standstill_reasons(job, observed), "No task is open. See `convoy doctor`")
 
 
-def _obstacles(job: JobState, observed: Observations) -> Iterator[str]:
+def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     if job.campaign.pilot is Pilot.WAITING and not job.open_tasks:
         yield f"The pilot is done, and waits for: convoy approve {job.job_id[:SHORT_ID]}"
     if absent := ", ".join(sorted(observed.absent_roles)):

@@ -272,7 +272,7 @@ def test_garbage_becomes_dead_letters_and_the_partitions_go_on(fleet: Fleet, rep
     expected |= {(topic, str(Flaw.TRAILING_BYTES), who) for topic in trailing for who in readers[topic]}
 
     def missing() -> set[tuple[str, str, str]]:
-        told = [each.told for each in fleet.ask(dead_letters.letters).values()]
+        told = [each.header for each in fleet.ask(dead_letters.letters).values()]
         return expected - {(letter.topic, letter.reason, letter.service) for letter in told}
 
     until(lambda: not missing(), lambda: f"dead letters of {missing()}")

@@ -385,7 +385,7 @@ def test_a_dead_letter_is_put_back_once_where_it_came_from(run: Run) -> None:
 
             await until(given_up)
         [letter] = (await letters(fleet)).values()
-        assert (letter.value, letter.told.reason, letter.key) == (b"garbage", "no_marker", "w:a")
+        assert (letter.value, letter.header.reason, letter.key) == (b"garbage", "no_marker", "w:a")
         await retry(fleet, [letter])
         records = await fleet.bus.reader().read(queue, 0, 10, 0.2)
         assert [(record.key, record.value) for record in records] == 2 * [("w:a", b"garbage")]

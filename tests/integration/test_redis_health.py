@@ -13,7 +13,7 @@ import pytest
 from redis import Redis
 
 from codeconvoy.orchestrator.admin.operations.findings import Grade
-from codeconvoy.orchestrator.admin.operations.redis_health import look_at_redis
+from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, unavailable
 from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
 from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
@@ -57,7 +57,7 @@ def test_a_redis_is_used_as_by_a_fleet(
     tmp_path: Path, options: str, grade: Grade, says: str, remedy: str
 ) -> None:
     with redis_with(tmp_path, options.split()) as url:
-        found = asyncio.run(look_at_redis(url, "p"))
+        found = asyncio.run(diagnose_redis(url, "p"))
         assert found.grade is grade and says in found.says and remedy in found.remedy, found
         with Redis.from_url(url) as client:
             assert client.dbsize() == 0, "nothing is left behind"
@@ -67,7 +67,7 @@ def test_a_redis_with_a_password_is_named(tmp_path: Path) -> None:
     with redis_with(tmp_path, []) as url:
         with Redis.from_url(url) as client:
             client.config_set("requirepass", "secret")
-        found = asyncio.run(look_at_redis(url, "p"))
+        found = asyncio.run(diagnose_redis(url, "p"))
         assert found.grade is Grade.BAD and "redis://USER:PASSWORD@" in found.remedy, found
 
 
@@ -93,7 +93,7 @@ def test_a_redis_that_can_not_save_its_snapshots_refuses_writes(tmp_path: Path) 
         with Redis.from_url(url) as client:
             client.bgsave()
             until(lambda: client.info()["rdb_last_bgsave_status"] == "err", "a snapshot has failed")
-        found = asyncio.run(look_at_redis(url, "p"))
+        found = asyncio.run(diagnose_redis(url, "p"))
         assert found.grade is Grade.BAD and "snapshots off" in found.remedy, found
 
 

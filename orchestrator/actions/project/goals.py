@@ -122,7 +122,7 @@ def job_of_goals(
     """
     check_goal_texts(goals)
     if until is not None:
-        check_campaign(goals, until, "--plan" * plan)
+        check_campaign(goals, until, "--plan" if plan else "")
     if not goals:
         raise BadInput("goals", "there is none", "Give each agent something to do")
     if not chosen.agents:
@@ -168,7 +168,7 @@ def check_campaign(goals: Sequence[str], until: str, other_source: str = "") -> 
 
 
 def check_goal_texts(goals: Sequence[str]) -> None:
-    """Refuse a goal that is empty, or is no text."""
+    """Refuse a goal that is empty, or is not a text."""
     for goal in goals:
         if not isinstance(goal, str):
             raise BadInput("GOAL", f"a {type(goal).__name__} is not a text", "Pass each goal as an argument")

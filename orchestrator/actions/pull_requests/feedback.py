@@ -40,7 +40,7 @@ class Feedback:
 
 @dataclass(frozen=True, slots=True)
 class OpenFeedback:
-    """What has no reply yet."""
+    """The feedback that has no reply yet."""
 
     items: Sequence[Feedback]
     ignored: Sequence[str]

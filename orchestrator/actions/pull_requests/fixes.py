@@ -45,7 +45,7 @@ class PullRequestWork:
 
     @property
     def spec(self) -> JobSpec:
-        """The latest job that is no follow-up. A follow-up may have had only the rest of a budget."""
+        """The latest job that is not a follow-up. A follow-up may have had only the rest of a budget."""
         specs = [job.spec for job in reversed(self.jobs) if job.spec]
         return next((spec for spec in specs if not spec.retry.follow_up), specs[0])
 
@@ -158,7 +158,7 @@ async def plan_fix(
 
 
 def _as_message(text: str) -> str:
-    """Cut a text to the size of one message, and say so."""
+    """Cut a text to the size of one message, and mark the cut."""
     raw, cut = text.replace("\0", "").encode(errors="replace"), "\n[The rest is left out.]"
     if len(raw) <= MAX_MESSAGE_BYTES:
         return raw.decode()

@@ -53,13 +53,13 @@ def title_of(comment: ForgeComment) -> str:
     """Name a comment in one line."""
     if (at := comment.location) is None:
         return f"{'review' if comment.kind is CommentKind.REVIEW else 'comment'} of {comment.author}"
-    return f"comment of {comment.author} on {at.path}" + f":{at.line}" * bool(at.line)
+    return f"comment of {comment.author} on {at.path}" + (f":{at.line}" if at.line else "")
 
 
 def message_of(thread: Sequence[ForgeComment], requests: Sequence[ForgeComment], hunk: str) -> str:
     """Return the message for the requests of trusted users. They come first, since a long one is cut."""
     last = requests[-1]
-    parts = [f"Address the {title_of(last)}" + " on the pull request" * (last.location is None)]
+    parts = [f"Address the {title_of(last)}" + (" on the pull request" if last.location is None else "")]
     parts += [
         f"{request.author} wrote:\n{_body_of(request)}" if requests[1:] else _body_of(request)
         for request in requests

@@ -166,7 +166,7 @@ class _Audit:
                         break
                     await asyncio.sleep(WAIT_STEP_SECONDS)
 
-    # What is expected -----------------------------------------------------------------------------
+    # Expected records -----------------------------------------------------------------------------
 
     async def _proposals(self, number: int, due: int, known: int) -> None:
         """Fold a partition as the detector does, then as the projector does."""
@@ -204,7 +204,7 @@ class _Audit:
             if record.offset < due:
                 expected.due[name] = where
 
-    # What is there ----------------------------------------------------------------------------------
+    # Actual records ---------------------------------------------------------------------------------
 
     async def _events(self, number: int, end: int) -> None:
         """Compare the events of a partition with those that are expected."""

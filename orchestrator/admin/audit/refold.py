@@ -18,7 +18,7 @@ STATES, STATE_BYTES = 4_000, 2**28
 
 S = TypeVar("S")
 
-Heard = Callable[[Record, Sequence[Outgoing]], None]
+OnOutputs = Callable[[Record, Sequence[Outgoing]], None]
 """Called with each record and the outputs that follow from it."""
 
 
@@ -34,12 +34,12 @@ class Refold(Generic[S]):
         consumer: FoldConsumer[S],
         partition: int,
         store: StateStore,
-        heard: Heard = ignore_outputs,
+        on_outputs: OnOutputs = ignore_outputs,
     ) -> None:
         """`store` must be empty for this partition, and have no other writer."""
         self.position = 0
         """The next offset to fold."""
-        self._log, self._consumer, self._store, self._heard = log, consumer, store, heard
+        self._log, self._consumer, self._store, self._on_outputs = log, consumer, store, on_outputs
         self._at = TopicPartition(consumer.topic, partition)
         self._owner = f"refold/{uuid.uuid4().hex[:12]}"
         self._states = StateCache[S](STATES, STATE_BYTES, consumer.weigh)
@@ -71,7 +71,7 @@ class Refold(Generic[S]):
             except Undecodable as undecodable:
                 await self._check_passed(record, undecodable)
             else:
-                self._heard(record, outputs)
+                self._on_outputs(record, outputs)
         changes: dict[str, bytes | None] = {LIVE: b"1"}
         for key, state in after.items():
             changes.update(self._consumer.dump(key, self._states[number, key], state))

@@ -81,9 +81,9 @@ class OldFile:
         if version is None or (others and event.consistency == "strong" and not joins):
             return
         self.edits[event.event_id], self._heads = version, others | {event.event_id}
-        if not others or (joins and self._visible in self._reached(event)):
+        if not others or (joins and self._visible in self._unsettled_ancestry(event)):
             self.line += self._unfold(version) if joins else [version]
-            self._settled |= self._reached(event)
+            self._settled |= self._unsettled_ancestry(event)
             self._visible = event.event_id
         deferred, self._deferred, self._claim = self._deferred, [], None
         for waiting in deferred:
@@ -104,7 +104,7 @@ class OldFile:
     def _before(self, event: OldEvent) -> bytes | None:
         return self.edits[event.parent_event_ids[0]].content if event.parent_event_ids else None
 
-    def _reached(self, event: OldEvent, *, with_losers: bool = True) -> set[str]:
+    def _unsettled_ancestry(self, event: OldEvent, *, with_losers: bool = True) -> set[str]:
         """Return an edit and its ancestors, back to the first settled ones."""
         event_ids, waiting = set[str](), [event]
         while waiting:
@@ -117,7 +117,7 @@ class OldFile:
 
     def _unfold(self, resolution: OldVersion) -> list[OldVersion]:
         """Merge the edits of a resolution one at a time, so that `convoy why` finds each line's author."""
-        joined = self._reached(resolution.event, with_losers=False) - self._settled
+        joined = self._unsettled_ancestry(resolution.event, with_losers=False) - self._settled
         sides = [edit for id_, edit in self.edits.items() if id_ in joined and edit.event.role != "detector"]
         # The last author gets the resolution's own bytes, whatever today's merge would make of the sides.
         *earlier, last = sides or [resolution]

@@ -184,7 +184,7 @@ class OldJob:
         return WorkProgress.DONE if is_done else WorkProgress.UNFINISHED
 
     def _calls(self) -> Iterator[dict[str, Any]]:
-        """Yield each model call's beginning and end together: a ledger remembers only so many open calls."""
+        """Yield each model call's beginning and end together: a ledger has a limited set of open calls."""
         ends = {fact["call_id"]: [fact] for fact in self._all("CallEnded")}
         for begun in self._all("CallBegun"):
             yield from (begun, *ends.get(begun["call_id"], ()))

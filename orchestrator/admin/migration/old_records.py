@@ -98,7 +98,7 @@ class OldCodec:
         }
 
     def decode(self, value: bytes, kind: type[R]) -> R | None:
-        """Return the record, or None if the bytes are no such record of format 0."""
+        """Return the record, or None if the bytes are not such a record of format 0."""
         source = BytesIO(value)
         header = source.read(5 if value[:1] == b"\0" else 10)
         if self._registry is not None and value[:1] == b"\0" and header not in self._schemas:

@@ -143,7 +143,7 @@ class NewWorkspace:
             yield OldVersion(event, content, entry is not None and entry.mode is Mode.EXECUTABLE)
 
     def _keep_drafts(self, files: Mapping[str, OldFile]) -> None:
-        """Keep each edit that is no change as a draft of its task: its conflict is open, or it has lost."""
+        """Keep each edit that did not land as a draft of its task: its conflict is open, or it has lost."""
         by_task = defaultdict[str, dict[str, tuple[File, OldVersion]]](dict)
         for path, file in sorted(files.items()):
             for version in file.edits.values():

@@ -38,7 +38,7 @@ Allowed = Mapping[tuple[Resource, str], frozenset[str]]
 """The operations that this user may perform on each topic and group."""
 
 
-async def look_at_broker(
+async def diagnose_broker(
     settings: Settings, connection: Connection, processes: Sequence[str]
 ) -> AsyncIterator[Finding]:
     """Yield the findings about the broker.
@@ -107,7 +107,7 @@ def _topics(topics: Topics, wanted: tuple[str, ...], counts: Mapping[str, int]) 
         return bad("topics", wrong)
     if missing := [name for name in wanted if name not in counts]:
         remedy = "`convoy orchestrator` creates them when it starts"
-        return Finding("topics", Grade.NOTE, f"missing: {_some(missing)}", remedy)
+        return Finding("topics", Grade.NOTE, f"missing: {_abbreviated(missing)}", remedy)
     return good("topics", f"all exist, with {topics.partitions} partitions each")
 
 
@@ -145,15 +145,15 @@ def _rights(
     missing = {name: missing_rights(needed[name], allowed) for name in processes or needed}
     lacking = [name for name, rights in missing.items() if rights]
     if not lacking:
-        return good("rights", f"{user} may do what {_some(processes) or 'every process'} needs")
+        return good("rights", f"{user} may do what {_abbreviated(processes) or 'every process'} needs")
     rights = dict.fromkeys(right for name in lacking for right in missing[name])
-    shown = _some([f"{right.operation} {right.resource} {right.name}" for right in rights])
+    shown = _abbreviated([f"{right.operation} {right.resource} {right.name}" for right in rights])
     remedy = f"convoy acl {' '.join((*processes, '--principal', user))} | sh"
     if not processes and not missing[OPERATOR]:
-        says = f"{user} may run commands, but not processes, which also need: {shown}"
-        return Finding("rights", Grade.NOTE, says, f"If it is to run them: {remedy}")
-    says = f"{user} may not: {shown}; needed by {_some(lacking)}"
-    return Finding("rights", Grade.BAD, says, f"{remedy}, and remove ACLs that deny it")
+        text = f"{user} may run commands, but not processes, which also need: {shown}"
+        return Finding("rights", Grade.NOTE, text, f"If it is to run them: {remedy}")
+    text = f"{user} may not: {shown}; needed by {_abbreviated(lacking)}"
+    return Finding("rights", Grade.BAD, text, f"{remedy}, and remove ACLs that deny it")
 
 
 async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed: Allowed) -> Finding:
@@ -189,16 +189,16 @@ def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Fi
     for name, actual in admin.settings(list(wanted)).items():
         wrong = {key: value for key, value in wanted[name].items() if actual.get(key, value) != value}
         if wrong:
-            says = f"{name} has {', '.join(f'{key}={actual[key]}' for key in wrong)}"
+            text = f"{name} has {', '.join(f'{key}={actual[key]}' for key in wrong)}"
             change = ",".join(f"{key}={value}" for key, value in wrong.items())
             remedy = (
                 'kafka-configs.sh --bootstrap-server "$CONVOY_KAFKA" --alter '
                 f"--topic {name} --add-config {change}"
             )
             if not wrong.keys() <= OPTIONAL_SETTINGS:
-                return Finding("topic settings", Grade.BAD, says, remedy)
-            says += ", so the broker's size limit applies to compressed records only"
-            note = Finding("topic settings", Grade.NOTE, says, f"If the broker allows it: {remedy}")
+                return Finding("topic settings", Grade.BAD, text, remedy)
+            text += ", so the broker's size limit applies to compressed records only"
+            note = Finding("topic settings", Grade.NOTE, text, f"If the broker allows it: {remedy}")
     return note
 
 
@@ -220,7 +220,7 @@ def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:
     return good("processes", "orchestrator, projector, detector and the workers git, merge and runner run")
 
 
-def _some(names: Sequence[str]) -> str:
+def _abbreviated(names: Sequence[str]) -> str:
     """Return the first of the names, and how many more there are."""
     more = f" and {len(names) - SHOWN} more" if len(names) > SHOWN else ""
     return ", ".join(names[:SHOWN]) + more

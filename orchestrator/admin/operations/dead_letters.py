@@ -29,7 +29,7 @@ class Letter:
     """PARTITION/OFFSET on the dead-letters topic."""
     key: str
     value: bytes
-    told: DeadLetter
+    header: DeadLetter
     """The record's origin, and the reason why it was given up."""
     context: Mapping[str, bytes] = field(default_factory=dict)
     """The trace that it belongs to, as headers."""
@@ -43,10 +43,10 @@ async def letters(fleet: Fleet) -> Mapping[str, Letter]:
     Raises:
         Unavailable: the broker can't be reached.
     """
-    return told_by(await all_letters(fleet.bus, fleet.topics.dead_letters), fleet.codec)
+    return letters_in(await all_letters(fleet.bus, fleet.topics.dead_letters), fleet.codec)
 
 
-def told_by(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:
+def letters_in(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:
     """Return the letters among the records of the dead-letters topic, and which of them were put back.
 
     Foreign records and duplicate letters are skipped.
@@ -84,7 +84,7 @@ async def retry(fleet: Fleet, chosen: Sequence[Letter]) -> None:
             raise BadInput(
                 "ID", f"{letter.id} was put back already", "`convoy dlq list` shows the remaining ones"
             )
-        dead_letter = letter.told
+        dead_letter = letter.header
         outputs.append(
             Outgoing(dead_letter.topic, letter.key, letter.value, letter.context, dead_letter.partition)
         )

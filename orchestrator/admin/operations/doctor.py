@@ -12,10 +12,14 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from codeconvoy.orchestrator.admin.operations.broker_health import look_at_broker
+from codeconvoy.orchestrator.admin.operations.broker_health import diagnose_broker
 from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, bad, good
-from codeconvoy.orchestrator.admin.operations.model_health import call_models, look_at_models, look_at_servers
-from codeconvoy.orchestrator.admin.operations.redis_health import look_at_redis
+from codeconvoy.orchestrator.admin.operations.model_health import (
+    call_models,
+    diagnose_models,
+    diagnose_servers,
+)
+from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.admin.operations.sandbox_view import describe_view
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
@@ -66,8 +70,8 @@ async def examine(
         findings.append(bad("connection", error))
     else:
         findings.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
-        findings += [finding async for finding in look_at_broker(settings, connection, processes)]
-        findings.append(await look_at_redis(connection.redis, connection.prefix))
+        findings += [finding async for finding in diagnose_broker(settings, connection, processes)]
+        findings.append(await diagnose_redis(connection.redis, connection.prefix))
     findings += [finding async for finding in _roles(settings, environment, connection, calls_models)]
     findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
     findings += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
@@ -88,7 +92,7 @@ async def _roles(
     except BadInput as error:
         yield bad("roles", error)
         return
-    answers = ability(roles, settings, environment)
+    answers = role_problems(roles, settings, environment)
     able = [name for name, why in answers.items() if why is None]
     yield good("roles", f"{len(able)} of {len(roles)} can run: {', '.join(able)}")
     unable = [(name, why) for name, why in answers.items() if why is not None]
@@ -97,16 +101,16 @@ async def _roles(
         names = ", ".join(name for name, _ in alike)
         yield Finding("roles", Grade.NOTE, f"{names} can't: {reason}", alike[0][1])
     credentials = credentials_of(settings, roles, environment)
-    for finding in look_at_servers([roles[name] for name in able]):
+    for finding in diagnose_servers([roles[name] for name in able]):
         yield finding
-    async for finding in look_at_models([roles[name] for name in able], credentials, connection):
+    async for finding in diagnose_models([roles[name] for name in able], credentials, connection):
         yield finding
     if calls_models:
         for finding in await call_models([roles[name] for name in able], credentials):
             yield finding
 
 
-def ability(
+def role_problems(
     roles: Mapping[str, Role], settings: Settings, environment: Mapping[str, str]
 ) -> Mapping[str, BadInput | None]:
     """Return for each role why it can't run here, or None if it can."""
@@ -160,7 +164,7 @@ def _cache(cache: Path) -> Finding:
             "cache", Grade.BAD, f"{cache} can't be written", "Set CONVOY_CACHE to another directory"
         )
     free = shutil.disk_usage(there).free
-    says = f"{free / 1024**3:.1f} GiB free at {cache}"
+    text = f"{free / 1024**3:.1f} GiB free at {cache}"
     if free < LITTLE_DISK:
-        return Finding("cache", Grade.BAD, says, "Make room, or set CONVOY_CACHE to another disk")
-    return good("cache", says)
+        return Finding("cache", Grade.BAD, text, "Make room, or set CONVOY_CACHE to another disk")
+    return good("cache", text)

@@ -45,7 +45,7 @@ class Grade(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing that was looked at."""
+    """The result of one check."""
 
     what: str
     grade: Grade
@@ -55,8 +55,8 @@ class Finding:
     """The states of a role's providers, in order."""
 
 
-def good(what: str, says: str) -> Finding:
-    return Finding(what, Grade.GOOD, says)
+def good(what: str, text: str) -> Finding:
+    return Finding(what, Grade.GOOD, text)
 
 
 def bad(what: str, error: ConvoyError) -> Finding:

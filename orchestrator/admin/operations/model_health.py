@@ -37,7 +37,7 @@ from codeconvoy.workers.roles.factory import open_provider
 from codeconvoy.workers.roles.start_check import check_models
 
 
-async def look_at_models(
+async def diagnose_models(
     roles: Sequence[Role], credentials: Credentials, connection: Connection | None
 ) -> AsyncIterator[Finding]:
     """Yield the findings about the models of roles that can run here.
@@ -50,21 +50,21 @@ async def look_at_models(
     asking = [role for role in roles if _models(role)]
     if not asking:
         return
-    async for finding in _known(asking, credentials):
+    async for finding in _verify_keys(asking, credentials):
         yield finding
     if connection is None:
         return
     try:
         redis = open_redis(connection.redis)
     except BadInput:
-        return  # said already, of Redis itself
+        return  # the check of Redis has reported it
     try:
         seconds, micros = await redis.time()
         now = seconds + micros / 1e6
         states = [(role, await _states(role, redis, connection.prefix, now)) for role in asking]
     except (RedisError, OSError, Unavailable):
-        says = "Redis is unavailable: each process uses its own breakers and rate limits"
-        yield Finding("limits", Grade.NOTE, says, "Check CONVOY_REDIS and that it runs")
+        text = "Redis is unavailable: each process uses its own breakers and rate limits"
+        yield Finding("limits", Grade.NOTE, text, "Check CONVOY_REDIS and that it runs")
         return
     finally:
         await redis.aclose()
@@ -73,7 +73,7 @@ async def look_at_models(
         yield finding
 
 
-def look_at_servers(roles: Sequence[Role]) -> Iterator[Finding]:
+def diagnose_servers(roles: Sequence[Role]) -> Iterator[Finding]:
     """Yield which server each role calls, and the prices that a budget would have to assume."""
     presences = {role.name: presence_of(role) for role in roles if _models(role)}
     if presences:
@@ -85,7 +85,7 @@ def look_at_servers(roles: Sequence[Role]) -> Iterator[Finding]:
         yield Finding("price", Grade.NOTE, assumption, "For budgets in money, set price_in and price_out")
 
 
-async def _known(roles: Sequence[Role], credentials: Credentials) -> AsyncIterator[Finding]:
+async def _verify_keys(roles: Sequence[Role], credentials: Credentials) -> AsyncIterator[Finding]:
     """Ask the servers whether they accept each key and model. Equal findings are yielded once."""
     by_server: dict[str, Finding] = {}
     servers: list[str] = []
@@ -118,8 +118,8 @@ async def call_models(roles: Sequence[Role], credentials: Credentials) -> Sequen
     models = {(server_of(model), model.options.get("key", "")): model for model in called}
     findings = await asyncio.gather(*(_call(model, credentials) for model in models.values()))
     if skipped := [role.name for role in roles if _models(role) and not _can_call(role)]:
-        says = f"not tried for {', '.join(skipped)}: only the agent itself can make this call"
-        findings.append(Finding("model call", Grade.NOTE, says, "Run a small job with it"))
+        text = f"not tried for {', '.join(skipped)}: only the agent itself can make this call"
+        findings.append(Finding("model call", Grade.NOTE, text, "Run a small job with it"))
     return findings
 
 
@@ -152,7 +152,7 @@ async def _call(role: Role, credentials: Credentials) -> Finding:
 
 
 CALL_TOKENS, CALL_SECONDS = 16, 60.0
-"""The least output that all APIs take, and a patience that also suits a model that has to be loaded."""
+"""The smallest output limit that all APIs accept, and a timeout that allows for loading a model."""
 _CALL_REMEDIES = {
     Failure.KEY: "Correct its key, or the rights of the key",
     Failure.QUOTA: "Add credit to the account of its key",
@@ -213,24 +213,24 @@ def _findings(states: Sequence[tuple[Role, tuple[ModelState, ...]]]) -> list[Fin
 
 
 def _finding(roles: Sequence[str], models: tuple[ModelState, ...]) -> Finding:
-    says = f"{', '.join(roles)}: {'; then '.join(map(_told, models))}"
+    text = f"{', '.join(roles)}: {'; then '.join(map(_describe_model, models))}"
     closed = [model.breaker == Circuit.CLOSED for model in models]
     if all(closed):
         if not any(model.cause for model in models):
-            return Finding("breaker", Grade.GOOD, says, models=models)
+            return Finding("breaker", Grade.GOOD, text, models=models)
         return Finding(
-            "breaker", Grade.NOTE, says, "See why the last call failed; the next reply ends this", models
+            "breaker", Grade.NOTE, text, "See why the last call failed; the next reply ends this", models
         )
     if any(closed):
         remedy = "Another provider of the role is asked meanwhile. See the status of this one"
-        return Finding("breaker", Grade.NOTE, says, remedy, models)
+        return Finding("breaker", Grade.NOTE, text, remedy, models)
     place = f"[[roles.{roles[0]}.next]]"
     remedy = f"Tasks wait, without using up attempts. See its provider's status; {place} names another one"
     grade = Grade.BAD if all(model.breaker == Circuit.OPEN for model in models) else Grade.NOTE
-    return Finding("breaker", grade, says, remedy, models)
+    return Finding("breaker", grade, text, remedy, models)
 
 
-def _told(model: ModelState) -> str:
+def _describe_model(model: ModelState) -> str:
     parts = [f"{model.provider} {_breaker(model)}", _rate(model)]
     if model.requests_at_once:
         parts.append(f"{model.requests_at_once} at a time")

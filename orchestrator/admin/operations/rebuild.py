@@ -70,7 +70,7 @@ def _projections(fleet: Fleet) -> Sequence[FoldConsumer[Any]]:
 
 
 async def length(fleet: Fleet) -> int:
-    """Offsets that a rebuild will pass, about."""
+    """Return the approximate number of offsets that a rebuild will read."""
     reader = fleet.bus.reader()
     try:
         log = LogReader(reader, fleet.codec, fleet.topics)
@@ -138,8 +138,8 @@ class _Rebuild(Generic[S]):
         )
 
 
-def _differing(one: Mapping[str, bytes], other: Mapping[str, bytes]) -> list[str]:
+def _differing(first: Mapping[str, bytes], other: Mapping[str, bytes]) -> list[str]:
     """Return the fields in which two snapshots of a partition differ, sorted; not those of the engine
     itself."""
-    names = {name for name in {*one, *other} if not name.startswith("!")}
-    return sorted(name for name in names if one.get(name) != other.get(name))
+    names = {name for name in {*first, *other} if not name.startswith("!")}
+    return sorted(name for name in names if first.get(name) != other.get(name))

@@ -24,14 +24,14 @@ EVICTING = "allkeys"
 """How the policies begin that delete whatever they like."""
 
 
-async def look_at_redis(url: str, prefix: str) -> Finding:
+async def diagnose_redis(url: str, prefix: str) -> Finding:
     try:
         redis = open_redis(url)
     except BadInput as error:
         return bad("redis", error)
     try:
         await check_redis(redis)
-        return await _look(redis, prefix)
+        return await _diagnose(redis, prefix)
     except Unavailable as error:
         return bad("redis", unavailable(error.reason))
     except (RedisError, OSError) as error:
@@ -40,22 +40,22 @@ async def look_at_redis(url: str, prefix: str) -> Finding:
         await redis.aclose()
 
 
-async def _look(redis: Redis, prefix: str) -> Finding:
+async def _diagnose(redis: Redis, prefix: str) -> Finding:
     try:
         info: Mapping[str, Any] = await redis.info()
     except NoPermissionError:
-        says = "its user may not call INFO, so jobs with a budget would wait"
-        return Finding("redis", Grade.BAD, says, "redis-cli ACL SETUSER NAME +info")
+        text = "its user may not call INFO, so jobs with a budget would wait"
+        return Finding("redis", Grade.BAD, text, "redis-cli ACL SETUSER NAME +info")
     if info.get("role") == "slave":
         return bad("redis", unavailable("it is a replica"))
     await _try_states(RedisStore(redis, prefix, f"doctor.{uuid.uuid4().hex[:8]}"))
     policy, most = str(info.get("maxmemory_policy", "noeviction")), int(info.get("maxmemory", 0))
     if most and policy.startswith(EVICTING):
-        says = f"it may delete the fleet's state when it is full (maxmemory-policy {policy})"
-        return Finding("redis", Grade.BAD, says, "redis-cli CONFIG SET maxmemory-policy noeviction")
+        text = f"it may delete the fleet's state when it is full (maxmemory-policy {policy})"
+        return Finding("redis", Grade.BAD, text, "redis-cli CONFIG SET maxmemory-policy noeviction")
     if most and info["used_memory"] > NEARLY_FULL * most:
-        says = f"{info['used_memory'] / most:.0%} of its maxmemory is used; if it is full, it refuses writes"
-        return Finding("redis", Grade.NOTE, says, unavailable("maxmemory").remedy)
+        text = f"{info['used_memory'] / most:.0%} of its maxmemory is used; if it is full, it refuses writes"
+        return Finding("redis", Grade.NOTE, text, unavailable("maxmemory").remedy)
     return good("redis", f"Redis {info['redis_version']} stores and returns states")
 
 

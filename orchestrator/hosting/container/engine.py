@@ -11,7 +11,7 @@ ENGINE_SECONDS = 300.0
 """A start copies the whole image if the engine has no layered storage."""
 _GIGABYTE = 1024**3
 _ENOUGH_MEMORY = 5 * _GIGABYTE
-"""For the fleet, and one agent at its limit."""
+"""The memory for the fleet and for one agent at its limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class ContainerEngine:
     is_podman: bool
     is_rootless: bool
     memory_bytes: int = 0
-    """Of the machine or VM that runs the containers; 0 if unknown."""
+    """The memory of the machine or VM that runs the containers; 0 if unknown."""
 
     def call(self, *arguments: str) -> ProgramResult:
         try:
@@ -45,7 +45,7 @@ class ContainerEngine:
 
     @property
     def memory_warning(self) -> str:
-        """What to tell a user whose engine has too little memory, as a Mac's VM has by default."""
+        """The warning for an engine that has too little memory, as a Mac's VM has by default."""
         if not 0 < self.memory_bytes < _ENOUGH_MEMORY:
             return ""
         remedy = (

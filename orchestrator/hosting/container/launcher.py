@@ -104,7 +104,7 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
     """Run `convoy` with these arguments in the container, and return its exit code.
 
     Raises:
-        BadInput: this is no git repository, a path is outside it, or the container was set up in another way.
+        BadInput: this is not a git repository, a path is outside it, or the container has another setup.
         Unavailable: there is no engine, or it can't build or start the container.
     """
     places = _git("rev-parse", "--path-format=absolute", "--show-toplevel", "--git-common-dir").split("\n")
@@ -220,8 +220,9 @@ def _execute(engine: ContainerEngine, plan: ContainerPlan, arguments: Sequence[s
     """Engines pass no signal on to a command that they execute, so its job would go on spending."""
     pid_file = f"/tmp/convoy-{secrets.token_hex(8)}.pid"
     has_terminal = all(map(os.isatty, (0, 1, 2)))
+    terminal = ["--tty"] if has_terminal else []
     argv = [
-        *(engine.program, "exec", "--interactive", *["--tty"] * has_terminal, f"--workdir={Path.cwd()}"),
+        *(engine.program, "exec", "--interactive", *terminal, f"--workdir={Path.cwd()}"),
         *(f"--env={key}" for key in plan.variables),  # by name, since every user can read a command line
         *(plan.name, "sh", "-c", f'echo $$ > {pid_file} && exec convoy "$@"', "convoy", *arguments),
     ]

@@ -2,7 +2,7 @@
 
 A daemon gets a session of its own, so that Ctrl-C in a terminal reaches only the program in front,
 which then stops its daemons in the right order. It outlives a program that is killed: the note beside
-its log tells the next start which process to end before it starts its own.
+its log identifies the process that the next start has to end first.
 """
 
 import logging
@@ -99,7 +99,7 @@ def end_left_over(log: Path, seconds: float = STOP_SECONDS) -> None:
     if note is None:
         return
     with suppress(psutil.NoSuchProcess):
-        # Taken before it is compared: it stays the same process, whoever gets its pid.
+        # Taken before it is compared: it stays the same process, even if its pid is reused.
         process = psutil.Process(note.pid)
         now = _identify(note.name, process)
         if now is not None and msgspec.structs.replace(now, parent=note.parent) == note:
@@ -118,7 +118,7 @@ def _identify(name: str, process: psutil.Process) -> _Note | None:
     """
     try:
         started = round(process.create_time() - psutil.boot_time(), 2)
-        # What is not UTF-8 in it could not be written.
+        # Bytes that are not UTF-8 could not be written.
         command = (part.encode(errors="backslashreplace").decode() for part in process.cmdline())
         note = _Note(name, process.pid, process.ppid(), started, tuple(command))
     except psutil.Error:

@@ -123,7 +123,7 @@ def _entries(cache: Path, folder: str) -> list[Path]:
 def remove_logs(data: Path) -> None:
     for log in _logs(data):
         log.unlink(missing_ok=True)
-        _older(log).unlink(missing_ok=True)
+        _rotated_path(log).unlink(missing_ok=True)
 
 
 def rotate_logs(data: Path) -> None:
@@ -132,7 +132,10 @@ def rotate_logs(data: Path) -> None:
         with suppress(OSError), log.open("r+b") as file:
             if file.seek(0, os.SEEK_END) > MAX_LOG_BYTES:
                 file.seek(-MAX_LOG_BYTES, os.SEEK_END)
-                with suppress(OSError), _older(log).open("wb") as older:  # on a full disk, room matters more
+                with (
+                    suppress(OSError),
+                    _rotated_path(log).open("wb") as older,
+                ):  # on a full disk, room matters more
                     shutil.copyfileobj(file, older)
                 file.truncate(0)
 
@@ -187,7 +190,7 @@ def _logs(data: Path) -> list[Path]:
     return logs if is_fleets_own(data) else [log for log in logs if _LOG_NAME.fullmatch(log.name)]
 
 
-def _older(log: Path) -> Path:
+def _rotated_path(log: Path) -> Path:
     return log.with_name(f"{log.name}.1")
 
 

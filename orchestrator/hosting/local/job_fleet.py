@@ -32,7 +32,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     account_parts,
     take_fingerprint,
 )
-from codeconvoy.orchestrator.hosting.local.outages import read_patiently
+from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import (
     Say,
     compare_with_foreground,
@@ -145,23 +145,23 @@ def warn_of_outdated(outdated: Collection[str], say: Say, cause: str, remedy: st
 
 
 async def submit_job(
-    fleet: Fleet, looked: Preview, say: Say, *, is_starting: bool = False, key: str = ""
+    fleet: Fleet, job_preview: Preview, say: Say, *, is_starting: bool = False, key: str = ""
 ) -> str:
     """Name the model servers of a job, submit it, and return its id. Raises as `actions.submit.submit`."""
     await prepare_topics(fleet, [SUBMITTER])
     await check_partitions(fleet.bus, fleet.topics)
-    async for line in server_lines(fleet, looked.spec, is_own_fleet=is_starting):
+    async for line in server_lines(fleet, job_preview.spec, is_own_fleet=is_starting):
         say(line)
     if not is_starting:  # a fleet on demand has compared its fingerprint
-        await report_outdated_shares(fleet, looked.spec, say)
-    return await submit(fleet, looked.submitted, is_starting=is_starting, key=key)
+        await report_outdated_shares(fleet, job_preview.spec, say)
+    return await submit(fleet, job_preview.submitted, is_starting=is_starting, key=key)
 
 
 async def report_outdated_shares(fleet: Fleet, spec: JobSpec, say: Say) -> None:
     """Warn if the running workers of a job have other shared files or variables than this shell."""
     agents = [name for name in roles_asked(spec) if name in fleet.roles]
     roles = [RUNNER_ROLE, *(name for name in agents if fleet.roles[name].provider == CODING_AGENT)]
-    running = await read_patiently(lambda: running_workers(fleet, roles))
+    running = await read_through_outage(lambda: running_workers(fleet, roles))
     if names := outdated_shares(running.values(), fleet.settings.sandbox):
         say(
             f"Warning: this job does not get your current {', '.join(map(repr, names))}, since workers read "
@@ -177,7 +177,7 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
     may have that of another terminal.
     """
     roles = [name for name in roles_asked(spec) if name in fleet.roles]
-    running = await read_patiently(lambda: running_workers(fleet, roles))
+    running = await read_through_outage(lambda: running_workers(fleet, roles))
     for name in roles:
         presence = running.get(name) or presence_of(fleet.roles[name])
         if presence.servers:

@@ -92,7 +92,7 @@ class LocalFleet:
         """A fleet in the foreground has `services`, and the `fingerprint` of this process's environment."""
         self._settings, self._connection, self._is_foreground = settings, connection, bool(services)
         self.supervisor = Supervisor(services, child_environment(settings, connection), changed=changed)
-        self.stopping, self.drained, self._hurry = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self.stopping, self.drained, self._skip_grace = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._fingerprint = fingerprint or {}
         self._identity: str | None = None
         """The `fleet_identity` of the command that has started this fleet."""
@@ -114,7 +114,7 @@ class LocalFleet:
     def stop(self) -> None:
         """Begin to drain the processes. A second call kills them."""
         if self.stopping.is_set():
-            self._hurry.set()
+            self._skip_grace.set()
         self.stopping.set()
 
     @asynccontextmanager
@@ -122,11 +122,11 @@ class LocalFleet:
         """Run the processes until the block ends or a signal arrives. Yields once the topics exist.
 
         Raises:
-            BadInput: a topic has another partition count than the settings say.
+            BadInput: a topic's partition count differs from the settings.
             Unavailable: the broker can't be reached.
         """
         with on_signals(self.stop, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-            supervising = asyncio.create_task(self.supervisor.run(self.stopping, self._hurry))
+            supervising = asyncio.create_task(self.supervisor.run(self.stopping, self._skip_grace))
             supervising.add_done_callback(lambda _: self.stopping.set())  # it may have failed
             supervising.add_done_callback(lambda _: self.drained.set())
             try:
@@ -138,7 +138,7 @@ class LocalFleet:
                     self.stopping.set()
                     await asyncio.gather(supervising, *self._detached_jobs)
             except BaseException:
-                self._hurry.set()
+                self._skip_grace.set()
                 raise
             finally:
                 self.stopping.set()
@@ -155,7 +155,7 @@ class LocalFleet:
                 async with self.running():
                     while not self.stopping.is_set():
                         if self._is_idle and not _is_same_file(address, self._settings.data / SOCKET):
-                            self._hurry.set()  # the next fleet may start at once
+                            self._skip_grace.set()  # the next fleet may start at once
                             break
                         await self._stop_if_idle()
                         await sleep_unless(self.stopping, _IDLE_POLL_SECONDS)
@@ -275,7 +275,7 @@ class LocalFleet:
     async def _stop_processes(self, children: Collection[Child]) -> None:
         if not self.stopping.is_set():  # otherwise the supervisor drains them
             self._children = {name: child for name, child in self._children.items() if child not in children}
-            await self.supervisor.remove(children, self._hurry)
+            await self.supervisor.remove(children, self._skip_grace)
 
     async def _is_ready(self, children: Collection[Child | None]) -> bool:
         """None stands for a process that is being replaced."""

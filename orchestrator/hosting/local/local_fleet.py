@@ -120,7 +120,7 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
     stack.callback(chosen.stop)
     redact = find_redactor(os.environ)
     say(redact(chosen.sentence))
-    # What a Redis holds belongs to one broker's log, and the embedded one's is new each time.
+    # The data in Redis belongs to one broker's log, and the embedded broker's log is new each time.
     redis = choose_redis(settings.redis, paths, "embedded" if chosen.embedded else force)
     stack.callback(redis.stop)
     if isinstance(redis.service, LocalRedis) and not chosen.embedded:
@@ -144,7 +144,7 @@ async def create_topics(fleet: Fleet) -> None:
     """Create the missing topics, and wait until the broker serves them. It lists them long before it does.
 
     Raises:
-        BadInput: a topic has another partition count than the settings say.
+        BadInput: a topic's partition count differs from the settings.
         Unavailable: a partition still has no leader after a minute.
     """
     from codeconvoy.orchestrator.hosting.processes.access import standing_topics  # slow to import

@@ -1,7 +1,7 @@
 """Passes the outages of a local fleet on to the commands that wait for it.
 
-Its broker and Redis can't carry that news, so a file in its directory does. A full disk might not take the
-file: each command looks at the disks itself.
+Its broker and Redis can't report that, so a file in its directory does. A full disk might not take the
+file: each command checks the disks itself.
 """
 
 import asyncio
@@ -130,7 +130,7 @@ def printing_outages(settings: Settings, say: Callable[[str], None]) -> Abstract
     return OutageNotes(settings.data, settings.written_folders, say).printing()
 
 
-async def read_patiently(read: Callable[[], Awaitable[T]], settings: Settings | None = None) -> T:
+async def read_through_outage(read: Callable[[], Awaitable[T]], settings: Settings | None = None) -> T:
     """Read from Redis. On a fleet that supervises it, wait until it is back and its contents are rebuilt.
 
     Raises:

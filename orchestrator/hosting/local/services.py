@@ -73,7 +73,7 @@ share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 # A fleet that rests for a month must find its offsets again: they expire after seven days by default.
 offsets.retention.minutes=525600
-# With group.protocol=consumer the broker, not the client, says how long a dead member keeps its partitions.
+# With group.protocol=consumer the broker, not the client, sets how long a dead member keeps its partitions.
 group.consumer.session.timeout.ms=9000
 group.consumer.min.session.timeout.ms=6000
 group.consumer.heartbeat.interval.ms=500

@@ -118,9 +118,9 @@ class Supervisor:
         self._start_keeper(child, environment)
         return child
 
-    async def remove(self, children: Collection[Child], hurry: asyncio.Event) -> None:
+    async def remove(self, children: Collection[Child], skip_grace: asyncio.Event) -> None:
         """Drain some services, while the others go on."""
-        await self._drain_by_stage(children, hurry)
+        await self._drain_by_stage(children, skip_grace)
         for child in children:
             self.children = tuple(other for other in self.children if other is not child)
             del self._keepers[child.service.name]
@@ -131,12 +131,12 @@ class Supervisor:
             keeper.add_done_callback(lambda _: self._note_keeper_end(child))
 
     def _note_keeper_end(self, child: Child) -> None:
-        # A keeper that ends before it was told to has failed itself, not its process.
+        # A keeper that ends before the drain has failed itself, not its process.
         if not child.draining.is_set():
             self._keeper_failed.set()
 
-    async def run(self, stop: asyncio.Event, hurry: asyncio.Event) -> None:
-        """Start everything, keep it running until `stop`, then drain; `hurry` cuts the drain short."""
+    async def run(self, stop: asyncio.Event, skip_grace: asyncio.Event) -> None:
+        """Start everything, keep it running until `stop`, then drain; `skip_grace` cuts the drain short."""
         for child in self.children:
             self._start_keeper(child, self._environment)
         keepers, failing = self._keepers, asyncio.create_task(self._keeper_failed.wait())
@@ -144,7 +144,7 @@ class Supervisor:
         stopping = asyncio.create_task(stop.wait())
         try:
             await asyncio.wait([stopping, prober, failing], return_when=asyncio.FIRST_COMPLETED)
-            await self._drain_by_stage(self.children, hurry)
+            await self._drain_by_stage(self.children, skip_grace)
         finally:
             for task in (stopping, failing, prober, *keepers.values()):
                 task.cancel()
@@ -207,11 +207,11 @@ class Supervisor:
         pauses = self._times.shortest, self._times.longest
         await sleep_unless(child.draining, pause_after(child.ends_in_a_row, pauses))
 
-    async def _drain_by_stage(self, children: Collection[Child], hurry: asyncio.Event) -> None:
+    async def _drain_by_stage(self, children: Collection[Child], skip_grace: asyncio.Event) -> None:
         for stage in sorted({child.service.stage for child in children}):
-            await self._drain([child for child in children if child.service.stage == stage], hurry)
+            await self._drain([child for child in children if child.service.stage == stage], skip_grace)
 
-    async def _drain(self, children: Collection[Child], hurry: asyncio.Event) -> None:
+    async def _drain(self, children: Collection[Child], skip_grace: asyncio.Event) -> None:
         """SIGTERM to all of a stage, SIGKILL to those that take too long."""
         for child in children:
             if child.state is not State.STOPPED:
@@ -220,13 +220,13 @@ class Supervisor:
             self._signal(child, signal.SIGTERM)
         ends = {self._keepers[c.service.name] for c in children if c.service.name in self._keepers}
         deadline = time.monotonic() + self._times.drain
-        hurried = asyncio.create_task(hurry.wait())
-        while not hurry.is_set() and ends and time.monotonic() < deadline:
+        skipping = asyncio.create_task(skip_grace.wait())
+        while not skip_grace.is_set() and ends and time.monotonic() < deadline:
             await asyncio.wait(
-                {hurried, *ends}, timeout=deadline - time.monotonic(), return_when=asyncio.FIRST_COMPLETED
+                {skipping, *ends}, timeout=deadline - time.monotonic(), return_when=asyncio.FIRST_COMPLETED
             )
             ends = {end for end in ends if not end.done()}
-        hurried.cancel()
+        skipping.cancel()
         for child in children:
             self._signal(child, signal.SIGKILL)
         if ends:

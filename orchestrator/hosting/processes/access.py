@@ -87,7 +87,7 @@ async def prepare_topics(fleet: Fleet, processes: Collection[str]) -> None:
     """Create the topics that these processes need and that are missing, and check the others.
 
     Raises:
-        BadInput: a topic has another partition count than the settings say.
+        BadInput: a topic's partition count differs from the settings.
         Unavailable: the broker can't be reached, or one is missing and this user may not create it.
     """
     accesses = access_by_process(fleet.topics, fleet.roles)

@@ -98,10 +98,10 @@ class ComponentMaker:
         fleet: Fleet,
         instance: str,
         registry: CollectorRegistry,
-        hurry: asyncio.Event | None = None,
+        skip_grace: asyncio.Event | None = None,
     ) -> None:
-        """Workers that stop give their running tasks the grace period, or only a few once `hurry` is set."""
-        self._hurry = hurry
+        """Stopping workers give their running tasks the grace period; `skip_grace` cuts it short."""
+        self._skip_grace = skip_grace
         self._fleet, self._instance, self._registry = fleet, instance, registry
         self._families = Families(registry)
         self._waiters = ChangeWaiters()
@@ -142,7 +142,7 @@ class ComponentMaker:
 
     async def listen(self, stop: asyncio.Event) -> None:
         """Notify the workers of this process of changes, until `stop` is set."""
-        await _beside(partial(self._fleet.change_feed().listen, self._waiters), stop)
+        await _run_until_stopped(partial(self._fleet.change_feed().listen, self._waiters), stop)
 
     def _fold(self, consumer: FoldConsumer[Any], name: str, health: Health) -> Engine:
         context, store = self._context(name, consumer.name, health), self._fleet.store(consumer.name)
@@ -225,7 +225,7 @@ class ComponentMaker:
                 leases,
                 limits,
                 fleet.redact,
-                self._hurry,
+                self._skip_grace,
                 pause.hold,
                 loads,
             )
@@ -288,18 +288,18 @@ async def _check_models(role: Role, fleet: Fleet) -> None:
 async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:
     """Run engines side by side. If one ends, the others are stopped; all have ended when this returns."""
 
-    async def one(engine: Engine) -> None:
+    async def run_engine(engine: Engine) -> None:
         try:
             await engine(stop)
         finally:
             stop.set()
 
-    for outcome in await asyncio.gather(*map(one, engines), return_exceptions=True):
+    for outcome in await asyncio.gather(*map(run_engine, engines), return_exceptions=True):
         if outcome is not None:
             raise outcome
 
 
-async def _beside(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
+async def _run_until_stopped(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
     """Run endless work until `stop` is set."""
     running, stopped = asyncio.ensure_future(work()), asyncio.ensure_future(stop.wait())
     both: set[asyncio.Future[Any]] = {running, stopped}

@@ -1,7 +1,7 @@
 """Runs the components of one process.
 
 A component that fails is restarted after a pause that grows while it does not hold, and the others go on. If
-no other runs, its error ends the process: whoever supervises that starts a new one.
+no other runs, its error ends the process: its supervisor starts a new one.
 """
 
 import asyncio
@@ -80,7 +80,7 @@ class Host:
         }
         stopping = asyncio.create_task(stop.wait())
         try:
-            # A keeper ends before it was told to only if its component's error is to end the process.
+            # A keeper ends before the drain only if its component's error is to end the process.
             await asyncio.wait([stopping, *keepers.values()], return_when=asyncio.FIRST_COMPLETED)
             for stage in sorted({hosted.component.stage for hosted in self._hosted}):
                 drained = [hosted for hosted in self._hosted if hosted.component.stage == stage]
@@ -94,42 +94,42 @@ class Host:
         for keeper in keepers.values():
             keeper.result()
 
-    async def _keep(self, one: _Hosted) -> None:
+    async def _keep(self, hosted: _Hosted) -> None:
         """Run a component, and restart it whenever it fails, until it is draining."""
-        name = one.component.name
+        name = hosted.component.name
         COMPONENT.set(name)
         failures = 0
-        while not one.draining.is_set():
+        while not hosted.draining.is_set():
             began = time.monotonic()
             try:
-                await self._run_once(one)
+                await self._run_once(hosted)
             except Exception as error:
-                others = (other for other in self._hosted if other is not one)
-                if one.draining.is_set() or not any(other.is_running for other in others):
+                others = (other for other in self._hosted if other is not hosted)
+                if hosted.draining.is_set() or not any(other.is_running for other in others):
                     raise
                 failures = 1 if time.monotonic() - began >= HOLDS_SECONDS else failures + 1
                 pause = pause_after(failures, self._restart_seconds)
                 reason = self._redact(_reason(error))
-                for health in one.component.healths.values():
+                for health in hosted.component.healths.values():
                     health.failure = f"failed: {reason}"
                 # An error that is raised on purpose names its cause; of any other the stack is needed.
                 stack = None if isinstance(error, ConvoyError) else error
                 logger.error("%s failed, restarting in %.1f s: %s", name, pause, reason, exc_info=stack)
-                await sleep_unless(one.draining, pause)
+                await sleep_unless(hosted.draining, pause)
 
-    async def _run_once(self, one: _Hosted) -> None:
+    async def _run_once(self, hosted: _Hosted) -> None:
         """Run a component from its start to its end."""
-        engine, one.engine = one.engine or await one.component.start(), None
-        one.stop = asyncio.Event()
-        if one.draining.is_set():
+        engine, hosted.engine = hosted.engine or await hosted.component.start(), None
+        hosted.stop = asyncio.Event()
+        if hosted.draining.is_set():
             return
-        for health in one.component.healths.values():
+        for health in hosted.component.healths.values():
             health.started()
-        one.is_running = True
+        hosted.is_running = True
         try:
-            await engine(one.stop)
+            await engine(hosted.stop)
         finally:
-            one.is_running = False
+            hosted.is_running = False
 
 
 def _reason(error: Exception) -> str:

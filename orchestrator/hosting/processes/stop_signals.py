@@ -1,5 +1,7 @@
-"""A process that is told to stop ends what it is at, however often it is told, and its exit status says how
-that went."""
+"""Handles stop signals: a process finishes its current work, however many signals it gets.
+
+Its exit status is that of the work.
+"""
 
 import asyncio
 import os
@@ -43,14 +45,14 @@ def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None
         nonlocal is_told
         is_told = True
 
-    def hear() -> None:
+    def dispatch_signals() -> None:
         for number in read.recv(4096):
             if number in calls:
                 calls[number]()
 
     with written, read:
         written.setblocking(False)
-        loop.add_reader(read, hear)
+        loop.add_reader(read, dispatch_signals)
         signal.set_wakeup_fd(written.fileno(), warn_on_full_buffer=False)
         before = {number: signal.signal(number, note) for number in calls}
         try:

@@ -33,7 +33,7 @@ MAX_QUOTED_CHARS = 300
 
 @dataclass(frozen=True, slots=True)
 class ActionResult:
-    """What an action has done, and the page that shows it."""
+    """The result of an action, and the page that shows it."""
 
     message: str
     url: str

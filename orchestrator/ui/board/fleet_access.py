@@ -1,4 +1,4 @@
-"""Connects the board to its fleet while somebody is looking, and caches what it has read."""
+"""Connects the board to its fleet while a page is open, and caches what it has read."""
 
 import asyncio
 import os
@@ -80,7 +80,7 @@ class FleetSession:
         return self._broker_error
 
     def check_broker(self) -> None:
-        """Fail at once if the broker is known to be away. One that is only slow is waited for.
+        """Fail at once if the broker is known to be unavailable. Wait if it is only slow.
 
         Raises:
             ConvoyError: the last probe has failed.

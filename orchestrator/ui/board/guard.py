@@ -46,11 +46,11 @@ class Guard:
             return "A request that changes something needs the header Origin, or the token as a bearer token"
         return ""
 
-    def is_token(self, given: str) -> bool:
-        return hmac.compare_digest(_digest(given), _digest(self.options.token))
+    def is_token(self, text: str) -> bool:
+        return hmac.compare_digest(_digest(text), _digest(self.options.token))
 
     def is_signed_in(self, request: web.Request) -> bool:
-        """Return whether a request has the token, or the cookie that stands for it."""
+        """Return whether a request has the token, or the cookie that replaces it."""
         cookie = request.cookies.get(self._cookie_name, "")
         has_cookie = hmac.compare_digest(_digest(cookie), _digest(_digest(self.options.token)))
         return has_cookie or self._has_bearer(request)

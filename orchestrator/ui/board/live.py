@@ -70,11 +70,11 @@ class LivePage:
             with suppress(ConnectionError):
                 await self._write(b"retry: 1000\n\n")
                 while not stop.is_set() and self._request.transport is not None:
-                    offsets, problem = await self._look()
+                    offsets, problem = await self._read_offsets()
                     await self._send(
                         "problem", displayed(describe(problem), self._renderer.redact) if problem else ""
                     )
-                    # In a task of its own, since a view that waits for Kafka must not delay the news of that.
+                    # In a task of its own, since a view that waits for Kafka must not delay this report.
                     if updating is not None and updating.done():
                         updating = updating.result()
                     if updating is None and offsets is not None and self._is_due(offsets):
@@ -92,7 +92,7 @@ class LivePage:
                 updating.exception()  # a write to the same closed connection
         return self._response
 
-    async def _look(self) -> tuple[ProjectionOffsets | None, ConvoyError | None]:
+    async def _read_offsets(self) -> tuple[ProjectionOffsets | None, ConvoyError | None]:
         try:
             async with self._access.session() as session:
                 error = self._last.error if self._last else None

@@ -1,4 +1,4 @@
-"""Keeps the timelines of the jobs that are being looked at up to date, from the `jobs` log."""
+"""Keeps the timelines of the jobs on open pages up to date, from the `jobs` log."""
 
 import asyncio
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact
 
 MAX_TIMELINES = 20
-PATIENCE_SECONDS = 1.5
+WAIT_SECONDS = 1.5
 """How long a page waits for a timeline. It is then shown without the rest, which follows live."""
 
 
@@ -43,7 +43,7 @@ class Timelines:
                 reading.task = asyncio.create_task(self._catch_up(reading))
                 # If nobody waits for it any more, the next try raises the same error.
                 reading.task.add_done_callback(lambda task: task.cancelled() or task.exception())
-            for done in (await asyncio.wait([reading.task], timeout=PATIENCE_SECONDS))[0]:
+            for done in (await asyncio.wait([reading.task], timeout=WAIT_SECONDS))[0]:
                 done.result()
         return reading.timeline
 

@@ -184,8 +184,8 @@ def with_fleet(
         may_linger: as for `stored_fleet`.
 
     Raises:
-        ConvoyError: whatever the work raises, BadInput where the topics have another partition count than
-            the settings say, and Unavailable where Redis failed meanwhile.
+        ConvoyError: whatever the work raises, BadInput if the topics' partition count differs from
+            the settings, and Unavailable if Redis failed meanwhile.
     """
 
     results: list[T] = []  # asyncio.run would make a text of what it returns, twice: a second for 16 MB
@@ -214,8 +214,8 @@ async def _check_partitions(fleet: Fleet) -> None:
     """
     try:
         await check_partitions(fleet.bus, fleet.topics)
-    except Unavailable as away:
-        cause = f"{away.service}: {away.reason}"
+    except Unavailable as error:
+        cause = f"{error.service}: {error.reason}"
         stderr().print(f"Note: CONVOY_PARTITIONS was not checked: {plain(fleet.redact(cause))}")
 
 

@@ -129,12 +129,12 @@ class Notifier:
             return True
 
 
-async def run_command(command: str, given: bytes, environment: Mapping[str, str]) -> str:
+async def run_command(command: str, payload: bytes, environment: Mapping[str, str]) -> str:
     """Run a shell command with this input. Return how it has failed; empty if it has not."""
     try:
         # Files, unlike pipes, don't make us wait for what the command leaves running in the background.
         with tempfile.TemporaryFile() as source, tempfile.TemporaryFile() as output:
-            source.write(given)
+            source.write(payload)
             source.seek(0)
             # Not in the repository, whose files could take the place of the user's scripts or modules.
             home = environment.get("HOME", "")

@@ -161,7 +161,7 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     """
     if options.until is not None:
         check_campaign(
-            arguments, options.until, "--plan" if options.plan else "--issue" * bool(options.issue)
+            arguments, options.until, "--plan" if options.plan else "--issue" if options.issue else ""
         )
     if not (arguments or options.issue):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")

@@ -98,13 +98,17 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
         stdout().print(job_id)
 
 
-def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: str) -> None:
-    planned = counted(len(looked.tasks), "task") if looked.tasks else f"planned by {looked.spec.planner}"
-    if looked.spec.until:
-        planned = plain(f"until `{looked.spec.until}` lists nothing")
-    files = f"{counted(len(looked.files), 'file')}, " if looked.files else ""
+def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspace: str) -> None:
+    planned = (
+        counted(len(job_preview.tasks), "task")
+        if job_preview.tasks
+        else f"planned by {job_preview.spec.planner}"
+    )
+    if job_preview.spec.until:
+        planned = plain(f"until `{job_preview.spec.until}` lists nothing")
+    files = f"{counted(len(job_preview.files), 'file')}, " if job_preview.files else ""
     console.print(f"Job {job_id}: {files}{planned}, workspace {workspace or 'not chosen yet'}")
-    if looked.spec.directory:
-        console.print(f"  agents, prepare and the check start in {plain(looked.spec.directory)}/")
-    for skip in looked.skipped:
+    if job_preview.spec.directory:
+        console.print(f"  agents, prepare and the check start in {plain(job_preview.spec.directory)}/")
+    for skip in job_preview.skipped:
         console.print(f"  skipped {plain(skip.path)}: {plain(skip.reason)}")

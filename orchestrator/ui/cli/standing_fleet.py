@@ -13,7 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from codeconvoy.orchestrator.admin.operations.findings import Grade
-from codeconvoy.orchestrator.admin.operations.redis_health import look_at_redis
+from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, Connection, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, find_data
@@ -58,7 +58,7 @@ def run_standing_fleet(
     live: bool,
     supervised: bool,
 ) -> None:
-    """Run a fleet until it is told to stop. The arguments are the options of `convoy up`."""
+    """Run a fleet until it gets a stop signal. The arguments are the options of `convoy up`."""
     known = roles_of(settings)
     credentials = credentials_of(settings, known, os.environ)
     started, left, unchecked = asyncio.run(choose_roles(known, credentials, roles))
@@ -70,7 +70,7 @@ def run_standing_fleet(
         _print_start(console, settings, connection, left)
         board = stack.enter_context(standing_board(settings_at(settings, connection)))
         console.print(f"Board: {board.to()}", soft_wrap=True)
-        redis = asyncio.run(look_at_redis(connection.redis, connection.prefix))
+        redis = asyncio.run(diagnose_redis(connection.redis, connection.prefix))
         if redis.grade is Grade.BAD:  # the fleet waits until it is mended
             console.print(f"{plain(redis.says)} {plain(redis.remedy)}", soft_wrap=True)
         for note in unchecked:

@@ -83,7 +83,7 @@ async def show_to_end(
     if output is Output.JSON:
         return ended
     console.print()
-    last = await terminal_control().read_patiently(lambda: read_job_view(fleet, ended))
+    last = await terminal_control().read_through_outage(lambda: read_job_view(fleet, ended))
     for name, value in summary(last, now_ms(), os.getcwd()):
         console.print(f"{name:<10}{value}", soft_wrap=True)
     for state, command in await draft_commands(fleet, ended):
@@ -167,7 +167,7 @@ async def _poll(
     clock = asyncio.get_running_loop().time
     changed_at, is_explained = clock(), False
     while True:
-        view = await control.read_patiently(read)
+        view = await control.read_through_outage(read)
         if not is_explained and clock() - changed_at > SETTLE_SECONDS and control.is_disturbed:
             changed_at = clock()  # the cause is printed already
         if view is None and before is None and clock() - changed_at > PROJECTION_SECONDS:
@@ -215,4 +215,4 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
 async def _explain_standstill(fleet: Fleet, view: JobView | None) -> str:
     if view is None:
         return "See `convoy doctor`"
-    return (await terminal_control().read_patiently(lambda: with_absent_roles(fleet, view))).standstill
+    return (await terminal_control().read_through_outage(lambda: with_absent_roles(fleet, view))).standstill

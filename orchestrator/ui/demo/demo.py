@@ -111,8 +111,8 @@ def _prepare(home: Path) -> Path:
     return Path(shutil.copy(HERE / "job.yaml", home / "job.yaml"))
 
 
-def _stages(looked: Preview) -> tuple[tuple[str, ...], ...]:
-    pipeline = looked.spec.pipeline
+def _stages(job_preview: Preview) -> tuple[tuple[str, ...], ...]:
+    pipeline = job_preview.spec.pipeline
     return pipeline.generate, pipeline.review, pipeline.test
 
 
@@ -120,14 +120,14 @@ async def _run(
     settings: Settings,
     connection: Connection,
     services: Sequence[Service],
-    looked: Preview,
+    job_preview: Preview,
     console: Console,
     lacking: Callable[[KeptTests], Iterator[str]],
 ) -> int:
     """Start the fleet and run the job. The fleet is always drained afterwards. Return an exit code."""
-    local = LocalFleet(settings, connection, services, changed=partial(_tell, console))
+    local = LocalFleet(settings, connection, services, changed=partial(_report_exit, console))
     async with local.running() as fleet:
-        working = asyncio.create_task(_work(fleet, local.supervisor.children, looked, console))
+        working = asyncio.create_task(_work(fleet, local.supervisor.children, job_preview, console))
         stopping = asyncio.create_task(local.stopping.wait())
         await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
         is_interrupted = working.cancel()
@@ -164,14 +164,14 @@ def _show_lacks(console: Console, lines: Sequence[str]) -> None:
         console.print(f"- {plain(line)}.", soft_wrap=True)
 
 
-def _tell(console: Console, child: Child) -> None:
+def _report_exit(console: Console, child: Child) -> None:
     """Report a process that has exited unexpectedly."""
     if child.state in (State.WAITING, State.CRASH_LOOP):
         console.print(f"{child.service.name}: {child.state}, {plain(child.last_exit)}", soft_wrap=True)
 
 
 async def _work(
-    fleet: Fleet, children: Sequence[Child], looked: Preview, console: Console
+    fleet: Fleet, children: Sequence[Child], job_preview: Preview, console: Console
 ) -> tuple[JobState, Sequence[str]]:
     """Submit the job, follow it, audit it. Returns it, and what is not as it should be."""
     began = time.monotonic()
@@ -181,9 +181,11 @@ async def _work(
     await _wait_until_up(children)
     console.print(f"The fleet is up after {time.monotonic() - began:.0f} s.")
     # Workspaces outlive jobs: on a Kafka that is kept, a second demo must not go on from the first.
-    spec = msgspec.structs.replace(looked.spec, workspace=f"demo-{uuid.uuid4().hex[:12]}")
+    spec = msgspec.structs.replace(job_preview.spec, workspace=f"demo-{uuid.uuid4().hex[:12]}")
     job_id = await submit(fleet, spec)
-    console.print(f"Job {job_id}: {len(looked.files)} files, {len(looked.tasks)} tasks to begin with")
+    console.print(
+        f"Job {job_id}: {len(job_preview.files)} files, {len(job_preview.tasks)} tasks to begin with"
+    )
     job = await _follow(fleet, job_id, console)
     for name, value in summary(JobView(job), now_ms()):
         console.print(f"{name:<10}{value}", soft_wrap=True)
@@ -244,7 +246,7 @@ def _missing(job: JobState, audited: Report) -> Iterator[str]:
         if (count := len(changed.get(role, ()))) < LEAST_FILES:
             yield f"{role} changed {count} files, expected at least {LEAST_FILES}"
     with warnings.catch_warnings():
-        # Old code is full of them, and they are no errors.
+        # Old code is full of them, and they are not errors.
         warnings.simplefilter("ignore", SyntaxWarning)
         yield from uncompilable(Path(job.spec.repository), job.published.commit)
 

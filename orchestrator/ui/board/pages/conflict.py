@@ -38,7 +38,7 @@ class ShownClash:
     sides: dict[Side, DiffSection]
     text: str
     """Both sides between git's markers."""
-    obstacle: str
+    problem: str
     """Why it can't be edited in a browser; empty if it can."""
 
 
@@ -58,7 +58,7 @@ async def show(visit: Visit) -> PageView:
         "state": tasks.get(conflict.task_id),
         "ours": [(change, tasks.get(change.task_id)) for change in changes],
         "clashes": clashes,
-        "can_edit": bool(clashes) and not any(clash.obstacle for clash in clashes),
+        "can_edit": bool(clashes) and not any(clash.problem for clash in clashes),
         "version": version_of(opened),
     }
     return PageView("conflict.html", "Conflict", values)
@@ -97,8 +97,10 @@ def edited_content(opened: LoadedConflict, form: Form, redact: Redact, clash: Cl
         BadInput: the form lacks it, or the file can't be edited in a browser.
     """
     name = f"file-{opened.merged.clashes.index(clash)}"
-    if obstacle := _obstacle(clash, redact) or ("" if form.has(name) else "the form has no content for it"):
-        raise BadInput(clash.path, obstacle, "Take one side, or use `convoy conflicts resolve`")
+    if problem := _why_not_editable(clash, redact) or (
+        "" if form.has(name) else "the form has no content for it"
+    ):
+        raise BadInput(clash.path, problem, "Take one side, or use `convoy conflicts resolve`")
     return form.text(name).replace("\n", "\r\n" if b"\r\n" in _both_sides(clash) else "\n").encode()
 
 
@@ -107,9 +109,9 @@ def _shown(visit: Visit, opened: LoadedConflict, clash: Clash) -> ShownClash:
         side: diff_section(visit, side, [file_diff(clash.path, "".join(f"{line}\n" for line in lines))])
         for side, lines in side_diffs(clash, CONTEXT_LINES)
     }
-    obstacle = _obstacle(clash, visit.fleet.redact)
-    text = "" if obstacle else _marked(clash).decode()
-    return ShownClash(clash, deleted_by(opened, clash), sides, text, obstacle)
+    problem = _why_not_editable(clash, visit.fleet.redact)
+    text = "" if problem else _marked(clash).decode()
+    return ShownClash(clash, deleted_by(opened, clash), sides, text, problem)
 
 
 def _marked(clash: Clash) -> bytes:
@@ -118,11 +120,11 @@ def _marked(clash: Clash) -> bytes:
 
 
 def _both_sides(clash: Clash) -> bytes:
-    """Return both versions, to look at their line ends: git's markers may have others."""
+    """Return both versions, to inspect their line ends: git's markers may have others."""
     return (clash.sides.ours or b"") + (clash.sides.theirs or b"") if clash.sides else b""
 
 
-def _obstacle(clash: Clash, redact: Redact) -> str:
+def _why_not_editable(clash: Clash, redact: Redact) -> str:
     """Return why a file would not come back from a browser as it is; empty if it would."""
     if clash.sides is None:
         return "it can't be merged line by line"

@@ -116,7 +116,7 @@ async def _began(visit: Visit, task: Task) -> int:
 
 
 def _has_lane(state: TaskState) -> bool:
-    """Reading and publishing the repository, and the runs of a finder, are shown only in trouble."""
+    """Reading and publishing the repository, and the runs of a finder, are shown only after a failure."""
     is_routine = state.task.role == GIT_ROLE or kind_of(state.task.work).result is Found
     return not is_routine or bool(state.troubles) or state.status is TaskStatus.FAILED
 

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
-from codeconvoy.orchestrator.views.able_roles import obstacles_of
+from codeconvoy.orchestrator.views.able_roles import why_roles_cannot_run
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
 from codeconvoy.schemas.named_checks import shell_line
@@ -32,16 +32,18 @@ async def show(visit: Visit) -> PageView:
             read_project, Path.cwd(), fleet.cache, warnings.append, include_uncommitted=False
         )
     except BadInput as error:
-        values = {"obstacle": str(error)}
+        values = {"project_error": str(error)}
     else:
         agents = [
             name for name, role in fleet.roles.items() if not role.needs_path and role.kind is RoleKind.EDIT
         ]
         reviewers = [name for name, role in fleet.roles.items() if role.kind is RoleKind.REVIEW]
         agents = list(dict.fromkeys((*defaults.agents, *agents)))
-        unable = await obstacles_of(fleet, (*agents, *reviewers), starts_workers=visit.control.starts_workers)
+        unable = await why_roles_cannot_run(
+            fleet, (*agents, *reviewers), starts_workers=visit.control.starts_workers
+        )
         values = {
-            "obstacle": "",
+            "project_error": "",
             "file": file,
             "start": start,
             "defaults": defaults,

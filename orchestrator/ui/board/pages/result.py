@@ -23,7 +23,7 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.results import PullRequestLink
 
-PATIENCE_SECONDS = 5.0
+WAIT_SECONDS = 5.0
 """How long a page waits for a small diff."""
 
 
@@ -57,11 +57,11 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     if changes.workspace is None or not changes.own:
         return None
     unread, loaded, own = "", None, changes.own
-    patience = PATIENCE_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
+    wait_seconds = WAIT_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
     try:
         version = own[-1].number, tuple(changes.notes)
         loaded = await visit.session.cached_slowly(
-            ("result", job.job_id), version, partial(_read_diff, changes), patience
+            ("result", job.job_id), version, partial(_read_diff, changes), wait_seconds
         )
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
@@ -88,14 +88,14 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     )
 
 
-async def _read_diff(found: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str]]:
-    diff = await diff_of(fleet, found, with_binary=False)
+async def _read_diff(changes: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str]]:
+    diff = await diff_of(fleet, changes, with_binary=False)
     return await asyncio.to_thread(split_diff, diff.patch.decode(errors="replace")), list(diff.notes)
 
 
-async def _read_recipient(visit: Visit, found: JobChanges, diff: DiffSection) -> Recipient | None:
+async def _read_recipient(visit: Visit, changes: JobChanges, diff: DiffSection) -> Recipient | None:
     if diff.commented is None:
         return None
     file, row = diff.commented
-    writer = await writer_of(visit.fleet, found, file.path, row.new or 0)
+    writer = await writer_of(visit.fleet, changes, file.path, row.new or 0)
     return recipient_of(*writer) if writer else None

@@ -45,7 +45,7 @@ def list_letters(
         return
     rows = []
     for dead in listed:
-        dead_letter = dead.told
+        dead_letter = dead.header
         when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(dead_letter.timestamp / 1000))
         origin = f"{dead_letter.topic}/{dead_letter.partition}/{dead_letter.offset}"
         back = "put back" if dead.retried_to else ""
@@ -74,7 +74,7 @@ def show_letter(
     if output is Output.JSON:
         print_json(as_json(chosen) | {"value": chosen.value})
         return
-    dead_letter, console = chosen.told, stdout()
+    dead_letter, console = chosen.header, stdout()
     for name, value in (
         ("from", f"{dead_letter.topic}/{dead_letter.partition}, offset {dead_letter.offset}"),
         ("key", chosen.key),
@@ -117,7 +117,7 @@ def retry_letters(
     if not done:
         stderr().print("There is nothing to put back: no dead letter is waiting for a retry.")
     for letter in done:
-        stdout().print(f"{letter.id} is back on {letter.told.topic}/{letter.told.partition}")
+        stdout().print(f"{letter.id} is back on {letter.header.topic}/{letter.header.partition}")
 
 
 def skip_record(
@@ -140,20 +140,25 @@ def skip_record(
     stdout().print(f"{topic}/{partition}/{offset} is skipped; stopped partitions go on in a moment.")
 
 
-def pick(found: Mapping[str, Letter], wanted: Sequence[str]) -> list[Letter]:
+def pick(by_id: Mapping[str, Letter], wanted: Sequence[str]) -> list[Letter]:
     """Return the dead letters with these ids.
 
     Raises:
         BadInput: there is no such letter.
     """
     for letter_id in wanted:
-        if letter_id not in found:
+        if letter_id not in by_id:
             raise BadInput(
                 "ID", f"there is no dead letter {letter_id!r}", "`convoy dlq list --all` shows them"
             )
-    return [found[letter_id] for letter_id in wanted]
+    return [by_id[letter_id] for letter_id in wanted]
 
 
 def as_json(letter: Letter) -> dict[str, object]:
     """Return a dead letter as plain values, without its bytes."""
-    return {"id": letter.id, "key": plain(letter.key), "retried_to": letter.retried_to, "letter": letter.told}
+    return {
+        "id": letter.id,
+        "key": plain(letter.key),
+        "retried_to": letter.retried_to,
+        "letter": letter.header,
+    }

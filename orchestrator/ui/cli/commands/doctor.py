@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.admin.operations.doctor import ability, examine
+from codeconvoy.orchestrator.admin.operations.doctor import examine, role_problems
 from codeconvoy.orchestrator.admin.operations.findings import Grade
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -63,7 +63,7 @@ def roles(output: OutputOption = Output.TEXT) -> None:
     """
     settings = load_settings()
     known = roles_of(settings)
-    able = ability(known, settings, os.environ)
+    able = role_problems(known, settings, os.environ)
     if output is Output.JSON:
         print_json(
             [

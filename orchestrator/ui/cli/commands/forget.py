@@ -94,7 +94,7 @@ def forget(
         left = [*_erase_files(settings), "branches in git, backups, and files on other machines"]
     else:
         erased = with_fleet(lambda fleet: _erase(fleet, known), may_linger=False)
-        left = _left(known, is_local=is_local)
+        left = _remaining_lines(known, is_local=is_local)
     if output is Output.JSON:
         print_json({"workspace": workspace, "erased": erased, "left": left})
         return
@@ -151,7 +151,7 @@ def _erase_files(settings: Settings) -> Iterator[str]:
             yield f"{topics} of other prefixes, as before a migration: `convoy clean --history` erases them"
 
 
-def _left(known: Known, *, is_local: bool) -> list[str]:
+def _remaining_lines(known: Known, *, is_local: bool) -> list[str]:
     """Return a line for each thing that only --topics erases."""
     left = ["branches in git, mirrors of repositories in CONVOY_CACHE, backups and logs of processes"]
     left.append(

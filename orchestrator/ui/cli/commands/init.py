@@ -152,7 +152,7 @@ def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:
     return name
 
 
-def _choose_budget(agents: tuple[str, ...], given: float | None, roles: Mapping[str, Role]) -> float:
+def _choose_budget(agents: tuple[str, ...], requested: float | None, roles: Mapping[str, Role]) -> float:
     """Check the agents and the budget as a job would."""
 
     def problem(usd: float) -> BadInput | None:
@@ -160,7 +160,7 @@ def _choose_budget(agents: tuple[str, ...], given: float | None, roles: Mapping[
 
     if (error := problem(0)) is not None:
         raise BadInput("--agent", error.reason, error.remedy)
-    budget = DEFAULT_BUDGET if given is None else given
+    budget = DEFAULT_BUDGET if requested is None else requested
     if (error := problem(budget)) is not None:
         raise BadInput("--budget", error.reason, error.remedy)
     return budget
@@ -184,11 +184,13 @@ def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> ProjectKi
     return first
 
 
-def _with_report(chosen: JobDefaults, found: Reporting) -> JobDefaults:
-    if found.program and not shutil.which(found.program):
-        stderr().print(f"Note: the check writes no test report, since {found.program} is not installed")
+def _with_report(chosen: JobDefaults, reporting: Reporting) -> JobDefaults:
+    if reporting.program and not shutil.which(reporting.program):
+        stderr().print(f"Note: the check writes no test report, since {reporting.program} is not installed")
         return chosen
-    return chosen.overridden(check=found.check, check_report=found.check_report, recheck=found.recheck)
+    return chosen.overridden(
+        check=reporting.check, check_report=reporting.check_report, recheck=reporting.recheck
+    )
 
 
 def _try_commands(

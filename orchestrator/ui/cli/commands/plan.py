@@ -76,10 +76,10 @@ def plan(
     _write(planned, file or _new_file(None), output)
 
 
-def _new_file(given: Path | None) -> Path:
+def _new_file(requested: Path | None) -> Path:
     """Return the path of a job file that can be created."""
     names = chain(["plan.yaml"], (f"plan-{number}.yaml" for number in count(2)))
-    path = given or Path(next(name for name in names if not os.path.lexists(name)))
+    path = requested or Path(next(name for name in names if not os.path.lexists(name)))
     if os.path.lexists(path):
         raise BadInput("--file", f"{str(path)!r} exists already", "Remove it, or choose another name")
     if not (os.path.isdir(path.parent) and os.access(path.parent, os.W_OK)):

@@ -154,11 +154,11 @@ class _Fixer:
             try:
                 self.fix_all()
                 reached = time.monotonic()
-            except Unavailable as away:
-                if away.service != SERVICE or time.monotonic() - reached > OUTAGE_SECONDS:
+            except Unavailable as error:
+                if error.service != SERVICE or time.monotonic() - reached > OUTAGE_SECONDS:
                     raise
-                pause = min(max(interval, away.retry_within or 0), OUTAGE_SECONDS)
-                print_note(f"{away.reason}. Trying again in {pause:.0f} s")
+                pause = min(max(interval, error.retry_within or 0), OUTAGE_SECONDS)
+                print_note(f"{error.reason}. Trying again in {pause:.0f} s")
             if self.stopped or self.state is not PullRequestState.OPEN:
                 self.has_failed = False  # each failure has its reply, and people have gone on from there
                 return
@@ -201,10 +201,17 @@ class _Fixer:
         else:
             done = f"{counted(self.rounds, 'round')}, {counted(len(self.replied), 'comment')} written"
             is_left = self.stopped or self._unsent
-            outcome = done if self.rounds or self.replied else "no new feedback" * (not is_left)
+            idle = "" if is_left else "no new feedback"
+            outcome = done if self.rounds or self.replied else idle
             unsent = f"{counted(len(self._unsent), 'comment')} refused: run the command again"
             skipped = (f"skipped the {line}" for line in self.skipped)
-            parts = (f"{url} is {self.state}", outcome, self.stopped, unsent * bool(self._unsent), *skipped)
+            parts = (
+                f"{url} is {self.state}",
+                outcome,
+                self.stopped,
+                unsent if self._unsent else "",
+                *skipped,
+            )
             stdout().print(plain("; ".join(filter(None, parts))), soft_wrap=True)
         if self.stopped or self.has_failed or self._unsent:
             raise typer.Exit(1)

@@ -145,7 +145,7 @@ def run_process(
     Args:
         wanted: the kind and the role of each component.
         instance: the name of the process; None: host and process id.
-        metrics_port: where it serves its status; None: as the settings say.
+        metrics_port: where it serves its status; None: the port in the settings.
         supervised: drain also when standard input closes.
 
     Raises:
@@ -160,17 +160,17 @@ def run_process(
     name = instance or f"{socket.gethostname()}-{os.getpid()}"
 
     async def run() -> None:
-        stop, hurry = asyncio.Event(), asyncio.Event()
+        stop, skip_grace = asyncio.Event(), asyncio.Event()
         drain = partial(begin_graceful_drain, stop, settings.grace_seconds)
 
         def drain_quickly() -> None:
-            hurry.set()
+            skip_grace.set()
             begin_drain(stop)
 
         if supervised:
             call_at_end_of_input(asyncio.get_running_loop(), drain_quickly)
         with handling_signals({signal.SIGTERM: drain, signal.SIGINT: drain_quickly}):
-            await _serve(settings, wanted, name, port, stop, hurry)
+            await _serve(settings, wanted, name, port, stop, skip_grace)
 
     try:
         run_in_running_time(run())
@@ -184,7 +184,7 @@ async def _serve(
     name: str,
     port: int,
     stop: asyncio.Event,
-    hurry: asyncio.Event,
+    skip_grace: asyncio.Event,
 ) -> None:
     """Run the components, and serve the status of the process, until they have drained."""
     title = ", ".join(f"{kind} {role}".strip() for kind, role in wanted)
@@ -199,7 +199,7 @@ async def _serve(
         registry = CollectorRegistry()
         ProcessCollector(registry=registry)
         PlatformCollector(registry=registry)
-        maker = ComponentMaker(fleet, name, registry, hurry)
+        maker = ComponentMaker(fleet, name, registry, skip_grace)
         components = [maker.make(kind, role) for kind, role in wanted]
         await prepare_topics(fleet, [role or kind for kind, role in wanted])
         host = Host(components, fleet.redact)

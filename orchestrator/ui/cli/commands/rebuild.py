@@ -39,10 +39,10 @@ def rebuild_projection(output: OutputOption = Output.TEXT) -> None:
         raise typer.Exit(1)
 
 
-def _show(found: list[Rebuilt], differing: list[Rebuilt]) -> None:
+def _show(partitions: list[Rebuilt], differing: list[Rebuilt]) -> None:
     console = stdout()
-    compared = sum(partition.compared for partition in found)
-    console.print(f"Rebuilt {len(found)} partitions from the log; {compared} had a live state.")
+    compared = sum(partition.compared for partition in partitions)
+    console.print(f"Rebuilt {len(partitions)} partitions from the log; {compared} had a live state.")
     for rebuilt in differing:
         names = ", ".join(plain(name) for name in rebuilt.fields[:NAMED])
         where = f"{rebuilt.projection}/{rebuilt.partition}"

@@ -100,42 +100,48 @@ def submit_job(
         submit_detached(spec, output)
 
 
-def _show_preview(looked: Preview, output: Output) -> None:
-    if looked.spec.until:
-        _show_survey(looked, output)
+def _show_preview(job_preview: Preview, output: Output) -> None:
+    if job_preview.spec.until:
+        _show_survey(job_preview, output)
         return
     if output is Output.JSON:
         print_json(
             {
-                "repository": looked.spec.repository,
-                "commit": looked.commit,
-                "workspace": looked.spec.workspace,
-                "files": looked.files,
-                "absent": looked.absent,
-                "skipped": [{"path": skip.path, "reason": skip.reason} for skip in looked.skipped],
-                "tasks": looked.tasks,
-                "planner": looked.spec.planner,
+                "repository": job_preview.spec.repository,
+                "commit": job_preview.commit,
+                "workspace": job_preview.spec.workspace,
+                "files": job_preview.files,
+                "absent": job_preview.absent,
+                "skipped": [{"path": skip.path, "reason": skip.reason} for skip in job_preview.skipped],
+                "tasks": job_preview.tasks,
+                "planner": job_preview.spec.planner,
             }
         )
         return
     console = stdout()
-    console.print(f"repository  {looked.spec.repository} at {looked.commit[:12]}")
-    later = "" if looked.names_workspace else ", or a later one of this ref"
-    console.print(f"workspace   {looked.spec.workspace}{later}")
-    roles = sorted({task.role for task in looked.tasks})
-    planned = f"{len(looked.tasks)}, by {', '.join(roles)}" if looked.tasks else f"from {looked.spec.planner}"
-    console.print(f"files       {len(looked.files)}")
+    console.print(f"repository  {job_preview.spec.repository} at {job_preview.commit[:12]}")
+    later = "" if job_preview.names_workspace else ", or a later one of this ref"
+    console.print(f"workspace   {job_preview.spec.workspace}{later}")
+    roles = sorted({task.role for task in job_preview.tasks})
+    planned = (
+        f"{len(job_preview.tasks)}, by {', '.join(roles)}"
+        if job_preview.tasks
+        else f"from {job_preview.spec.planner}"
+    )
+    console.print(f"files       {len(job_preview.files)}")
     console.print(f"tasks       {planned}")
-    _show_some(console, [spec_line(task, looked.spec.goal) for task in looked.tasks])
-    _show_some(console, [f"{plain(path)}: does not exist yet" for path in looked.absent])
-    _show_some(console, [f"{plain(skip.path)}: skipped: {plain(skip.reason)}" for skip in looked.skipped])
+    _show_some(console, [spec_line(task, job_preview.spec.goal) for task in job_preview.tasks])
+    _show_some(console, [f"{plain(path)}: does not exist yet" for path in job_preview.absent])
+    _show_some(
+        console, [f"{plain(skip.path)}: skipped: {plain(skip.reason)}" for skip in job_preview.skipped]
+    )
     console.print("Nothing was submitted.")
 
 
-def _show_survey(looked: Preview, output: Output) -> None:
+def _show_survey(job_preview: Preview, output: Output) -> None:
     from codeconvoy.orchestrator.actions.project.survey import survey  # slow to import
 
-    spec = looked.spec
+    spec = job_preview.spec
     stderr().print(plain(f"Running `{spec.until}` in the sandbox…"))
     surveyed = asyncio.run(survey(spec, load_settings()))
     if output is Output.JSON:
@@ -143,17 +149,18 @@ def _show_survey(looked: Preview, output: Output) -> None:
             {"title": title_of(share), "problems": share.problems, "equal": share.equal}
             for share in surveyed.shares
         ]
-        values = {"repository": spec.repository, "commit": looked.commit, "workspace": spec.workspace}
+        values = {"repository": spec.repository, "commit": job_preview.commit, "workspace": spec.workspace}
         print_json(
             {**values, "problems": surveyed.problems, "is_partial": surveyed.is_partial, "tasks": tasks}
         )
         return
     console, files = stdout(), {problem.path for problem in surveyed.problems}
-    console.print(plain(f"repository  {spec.repository} at {looked.commit[:12]}"))
-    hidden = "; the finder has stopped early, and may hide more" * surveyed.is_partial
+    console.print(plain(f"repository  {spec.repository} at {job_preview.commit[:12]}"))
+    hidden = "; the finder has stopped early, and may hide more" if surveyed.is_partial else ""
     console.print(f"problems    {len(surveyed.problems):,}, in {counted(len(files), 'file')}{hidden}")
     _show_some(console, [plain(str(problem)) for problem in surveyed.problems])
-    later = "; more if equal messages have no common cause" * any(share.equal for share in surveyed.shares)
+    has_equal = any(share.equal for share in surveyed.shares)
+    later = "; more if equal messages have no common cause" if has_equal else ""
     console.print(f"tasks       {len(surveyed.shares):,}, by {', '.join(spec.pipeline.generate)}{later}")
     _show_some(console, [plain(title_of(share)) for share in surveyed.shares])
     console.print("Nothing was submitted.")

@@ -66,7 +66,7 @@ def status(output: OutputOption = Output.TEXT) -> None:
     left, kind = linger_left(settings, print_note), _kind_of(settings)
     process = fleet_process(settings.data) if kind in ("on_demand", "standing") else None
     link = announced_link(settings.data)
-    if output is Output.TEXT:  # before the jobs, which a fleet in trouble can't list
+    if output is Output.TEXT:  # before the jobs, which an unhealthy fleet can't list
         _print_row("fleet", _KINDS[kind] if left is None else _LINGERING.format(left=duration(left)))
         if process is not None:
             _print_row("process", f"{process.pid}, up for {duration(time.time() - process.create_time())}")

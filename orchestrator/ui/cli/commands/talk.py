@@ -83,7 +83,7 @@ def answer_agent(
 
 def _send(
     task: str | None,
-    given: str | None,
+    argument: str | None,
     budget: float | None,
     output: Output,
     *,
@@ -92,11 +92,11 @@ def _send(
 ) -> None:
     if task is None:
         raise BadInput("TEXT", "it is missing", "Write what the agent should know, in quotes")
-    text = task if given is None else given
+    text = task if argument is None else argument
     if text == "-":
         text = sys.stdin.buffer.read().decode(errors="replace")
     check_text(text)
-    wanted = None if given is None else task
+    wanted = None if argument is None else task
     tell = partial(Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer)
     with terminal_control().steer_attended(tell) as (continuation, needs_workers):
         job_id, state = continuation.job_id, continuation.state

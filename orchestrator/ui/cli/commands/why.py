@@ -76,10 +76,14 @@ def why(
         stdout().print(plain(line))
 
 
-def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
+def why_lines(causes: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
     """Format the causes of a line. `turns` are the kept model calls of the change's round."""
-    change, proposed, usage = found.change, found.proposed, found.proposed.usage if found.proposed else None
-    goal = f": {first_line(found.task.task.goal)}" if found.task else ""
+    change, proposed, usage = (
+        causes.change,
+        causes.proposed,
+        causes.proposed.usage if causes.proposed else None,
+    )
+    goal = f": {first_line(causes.task.task.goal)}" if causes.task else ""
     rows: list[tuple[str, str]] = [
         ("change", f"{change.number}, {when(change.timestamp)}: {first_line(change.summary)}"),
         ("written by", f"{change.role} ({change.agent_id}), who had seen change {change.snapshot}"),
@@ -94,11 +98,11 @@ def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
         ("undid", f"{describe_overlap(overlap)}, after a notice")
         if overlap.is_undone
         else ("restored", describe_overlap(overlap))
-        for overlap in found.overlaps
+        for overlap in causes.overlaps
     ]
-    rows.append(("task", f"{change.task_id}, round {found.round}{goal}"))
-    if found.job is not None and found.job.spec is not None:
-        rows.append(("job", f"{change.job_id}  {found.job.status}: {first_line(goal_of(found.job.spec))}"))
+    rows.append(("task", f"{change.task_id}, round {causes.round}{goal}"))
+    if causes.job is not None and causes.job.spec is not None:
+        rows.append(("job", f"{change.job_id}  {causes.job.status}: {first_line(goal_of(causes.job.spec))}"))
     if proposed is not None and proposed.reads:
         rows.append(("had read", ", ".join(proposed.reads)))
     if usage is not None:
@@ -107,35 +111,38 @@ def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
         rows.append(("model", f"{usage.provider} {usage.model}"))
         rows.append(("cost", cost_of(usage)))
         rows.append(("prompt", f"{state} (sha256 {usage.prompt_sha256[:SHORT_ID]}…)"))
-    rows += [("review", f"{event.role} {about(event)}") for event in found.reviews]
-    for name, ballots in (("earlier", found.earlier_votes), ("vote", found.votes)):
+    rows += [("review", f"{event.role} {about(event)}") for event in causes.reviews]
+    for name, ballots in (("earlier", causes.earlier_votes), ("vote", causes.votes)):
         rows += [(name, " ".join(str(ballot).split())) for ballot in ballots]
-    rows += [("test", f"{event.file_path} {about(event)}") for event in found.tests]
-    rows += [("after", _brief(change)) for change in found.before]
-    return [f"{found.path}:{found.line}: {found.text}", *(f"  {name:<10}  {value}" for name, value in rows)]
+    rows += [("test", f"{event.file_path} {about(event)}") for event in causes.tests]
+    rows += [("after", _brief(change)) for change in causes.before]
+    return [
+        f"{causes.path}:{causes.line}: {causes.text}",
+        *(f"  {name:<10}  {value}" for name, value in rows),
+    ]
 
 
 def _brief(change: Change) -> str:
     return f"change {change.number}, {change.role}/{change.task_id[:SHORT_ID]}: {change.summary}"
 
 
-def why_json(found: Causes) -> dict[str, Any]:
-    usage = found.proposed.usage if found.proposed else None
+def why_json(causes: Causes) -> dict[str, Any]:
+    usage = causes.proposed.usage if causes.proposed else None
     return {
-        "path": found.path,
-        "line": found.line,
-        "text": found.text,
-        "change": _change_json(found.change),
-        "goal": found.task.task.goal if found.task else "",
-        "job_status": found.job.status if found.job else None,
-        "reads": found.proposed.reads if found.proposed else (),
-        "overlaps": found.overlaps,
+        "path": causes.path,
+        "line": causes.line,
+        "text": causes.text,
+        "change": _change_json(causes.change),
+        "goal": causes.task.task.goal if causes.task else "",
+        "job_status": causes.job.status if causes.job else None,
+        "reads": causes.proposed.reads if causes.proposed else (),
+        "overlaps": causes.overlaps,
         "usage": msgspec.to_builtins(usage),
-        "before": [_change_json(change) for change in found.before],
-        "reviews": [_event_json(event) for event in found.reviews],
-        "votes": found.votes,
-        "earlier_votes": found.earlier_votes,
-        "tests": [_event_json(event) for event in found.tests],
+        "before": [_change_json(change) for change in causes.before],
+        "reviews": [_event_json(event) for event in causes.reviews],
+        "votes": causes.votes,
+        "earlier_votes": causes.earlier_votes,
+        "tests": [_event_json(event) for event in causes.tests],
     }
 
 

@@ -24,7 +24,7 @@ def fitted(line: str, width: int) -> str:
     return set_cell_size(line, max(0, width))
 
 
-def told_apart(lines: Sequence[str], width: int) -> list[str]:
+def fitted_distinctly(lines: Sequence[str], width: int) -> list[str]:
     """Fit lines to a width. Those that would then look the same, as paths do, are cut in the middle."""
     cut = Counter(fitted(line, width) for line in set(lines))
     return [

@@ -210,7 +210,7 @@ def _gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
     """Yield a line for each event at the gate between two views, and for new commits on the branch."""
     yield from gate_changes(view.job, before.observed.gate if before else None, view.observed.gate)
     old, new = before.job.published if before else None, view.job.published
-    held = old.commits if old else view.job.since  # what earlier jobs have published is no news
+    held = old.commits if old else view.job.since  # what earlier jobs have published is not reported again
     if new is not None and not view.job.ended and new.commits > held:
         yield f"published {plain(new.branch)}: {counted(new.commits, 'commit')}"
 

@@ -8,7 +8,7 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
-from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line, told_apart
+from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_flaky, describe_red
 from codeconvoy.orchestrator.ui.cli.terminal.requests import request_lines, requests_of
 from codeconvoy.orchestrator.views.cost import cents, spending
@@ -142,7 +142,9 @@ def _table(goals: Sequence[GoalView], width: int) -> list[Text]:
     room = width - len("  ● ") - len(_GAP) - sum(len(_GAP) + column for column in others if column)
     title_width = min(max(map(cell_len, titles)), room * 9 // 20)
     lines = []
-    for goal, title, role, cost in zip(goals, told_apart(titles, title_width), roles, costs, strict=True):
+    for goal, title, role, cost in zip(
+        goals, fitted_distinctly(titles, title_width), roles, costs, strict=True
+    ):
         mark, style = MARKS[goal.state]
         cells = (
             (title, title_width, ""),

@@ -158,13 +158,13 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
     job, changed = view.job, view.files_changed
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
     total = len(set().union(*changed.values()))
-    yield "changed", f"{total} file{'s' * (total != 1)}" + (f": {roles}" if roles else "")
+    yield "changed", f"{total} file{'' if total == 1 else 's'}" + (f": {roles}" if roles else "")
     yield from _files(view)
     if resolved := job.tally.resolved:
         merged = sorted(resolved.items(), key=lambda item: -item[1])
         ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in merged)
         total = sum(resolved.values())
-        yield "merged", f"{total} edit{'s' * (total != 1)} of files that others edited at once: {ways}"
+        yield "merged", f"{total} edit{'' if total == 1 else 's'} of files that others edited at once: {ways}"
     yield from _overlaps(view)
     if job.tally.rules:
         yield "rules", plain(", ".join(job.tally.rules))

@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from codeconvoy.orchestrator.admin.operations.dead_letters import kind_of, told_by
+from codeconvoy.orchestrator.admin.operations.dead_letters import kind_of, letters_in
 from codeconvoy.schemas.dead_letters import RETRIED_TO
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Flaw, Unavailable, Undecodable
@@ -44,10 +44,10 @@ def test_letters_are_told_from_marks_and_from_what_others_wrote() -> None:
         Outgoing(TOPICS.dead_letters, "x", b"?", {HEADER: b"garbage"}),
         put_back,
     ]
-    found = told_by([as_read(each, offset) for offset, each in enumerate(written)], CODEC)
+    found = letters_in([as_read(each, offset) for offset, each in enumerate(written)], CODEC)
     assert list(found) == ["2/0", "2/1"]
     assert (found["2/0"].key, found["2/0"].value) == ("w:40", b"\x00bytes")
-    assert (found["2/0"].told.partition, found["2/0"].told.offset) == (5, 40)
+    assert (found["2/0"].header.partition, found["2/0"].header.offset) == (5, 40)
     assert [each.retried_to for each in found.values()] == ["", "convoy.events/5"]
 
 

@@ -9,7 +9,11 @@ from prometheus_client import CollectorRegistry
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade
-from codeconvoy.orchestrator.admin.operations.model_health import call_models, look_at_models, look_at_servers
+from codeconvoy.orchestrator.admin.operations.model_health import (
+    call_models,
+    diagnose_models,
+    diagnose_servers,
+)
 from codeconvoy.orchestrator.fleet.connection import Connection
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.roles import NextProvider, Role, RoleKind
@@ -38,7 +42,7 @@ def connection(redis_url: str, prefix: str) -> Connection:
 
 
 async def look(found: Connection | None, *roles: Role) -> list[Finding]:
-    return [finding async for finding in look_at_models(roles, KEYS, found)]
+    return [finding async for finding in diagnose_models(roles, KEYS, found)]
 
 
 async def open_for(redis: Redis, prefix: str, server: str, ago: float) -> None:
@@ -175,7 +179,7 @@ def test_the_state_of_a_breaker_is_a_metric_in_every_process(
 
 def test_servers_and_assumed_prices_are_named() -> None:
     options = {"base_url": "https://user:password@gateway.invalid/v1"}
-    servers, price = look_at_servers([replace(FIRST, model="gpt-9-astra", options=options)])
+    servers, price = diagnose_servers([replace(FIRST, model="gpt-9-astra", options=options)])
     assert servers.says == "a: gateway.invalid"
     assert price.grade is Grade.NOTE and "gpt-9-astra has no list price" in price.says
 

@@ -19,7 +19,7 @@ from opentelemetry.trace import SpanKind, StatusCode
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.actions.submit import submit
-from codeconvoy.orchestrator.admin.operations.dead_letters import told_by
+from codeconvoy.orchestrator.admin.operations.dead_letters import letters_in
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.schemas.errors import Unavailable
@@ -335,7 +335,7 @@ def test_a_dead_letter_keeps_its_trace_until_it_is_put_back() -> None:
     record = Record("convoy.tasks.ones", 1, 7, "w:a", b"?", {TRACEPARENT: GIVEN})
     letter = dead_letter(CODEC, "convoy.dead-letters", record, "poison", "bug", 1, "ones", 5)
     [kept] = carried([letter], context_in(record.headers))
-    found = told_by([Record(kept.topic, 0, 0, kept.key, kept.value, kept.headers)], CODEC)
+    found = letters_in([Record(kept.topic, 0, 0, kept.key, kept.value, kept.headers)], CODEC)
     assert found["0/0"].context == {TRACEPARENT: GIVEN}
 
 

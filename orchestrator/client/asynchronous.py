@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
 from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
-from codeconvoy.orchestrator.hosting.local.reservations import Say
+from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, locate
 from codeconvoy.orchestrator.views.job_report import JobEvent, JobReport, events_between, report_of
 from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff
@@ -31,7 +31,7 @@ class AsyncClient:
     by their ids, or the first characters of those. Every method may raise `BadInput` and `Unavailable`.
     """
 
-    def __init__(self, directory: str | os.PathLike[str] = ".", *, on_note: Say = logger.info) -> None:
+    def __init__(self, directory: str | os.PathLike[str] = ".", *, on_note: OnNote = logger.info) -> None:
         """Work in `directory`, as a command that is run there does. `on_note` gets notes and warnings."""
         self._directory = Path(directory).expanduser().resolve()
         if not self._directory.is_dir():
@@ -50,8 +50,8 @@ class AsyncClient:
         The keywords are the options of `convoy run`. The same job under the same `key` is started only once.
         """
         options.setdefault("wait_for_answers", False)
-        cache, say = self._settings.cache, self._control.say
-        spec = await asyncio.to_thread(make_job, self._directory, goals, options, cache, say)
+        cache, on_note = self._settings.cache, self._control.on_note
+        spec = await asyncio.to_thread(make_job, self._directory, goals, options, cache, on_note)
         return await self._control.start(spec, key=key)
 
     async def start_file(
@@ -59,7 +59,7 @@ class AsyncClient:
     ) -> str:
         """Start the job of a job file, and return its id. A relative path counts from the directory."""
         file = (self._directory / path).resolve()
-        spec = await asyncio.to_thread(read_job, file, options, self._settings.cache, self._control.say)
+        spec = await asyncio.to_thread(read_job, file, options, self._settings.cache, self._control.on_note)
         return await self._control.start(spec, key=key)
 
     async def jobs(self) -> list[JobReport]:

@@ -31,7 +31,7 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import (
 from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import (
     FleetGrant,
-    Say,
+    OnNote,
     has_fleet,
     has_history,
     has_standing_fleet,
@@ -72,7 +72,7 @@ class JobControl:
     """Uses the fleet of its settings, or starts a local one. Methods that are not async block."""
 
     settings: Settings
-    say: Say
+    on_note: OnNote
     """Gets notes and warnings, also from other threads."""
     lingers: bool = True
     """A local fleet stays for the next command."""
@@ -91,7 +91,7 @@ class JobControl:
     @property
     def is_working(self) -> bool:
         """Whether a fleet may be working on open jobs. Ask before connecting, which may start one."""
-        return has_working_fleet(self.settings, self.say)
+        return has_working_fleet(self.settings, self.on_note)
 
     @property
     def is_disturbed(self) -> bool:
@@ -103,19 +103,21 @@ class JobControl:
         return await read_through_outage(read, self.settings)
 
     def steering(self, fleet: Fleet) -> Steering:
-        return Steering(fleet, self.settings, self.say)
+        return Steering(fleet, self.settings, self.on_note)
 
     def preview(self, spec: JobSpec, *, is_dry_run: bool = False) -> Preview:
         """Check a job against its repository and, if it would run there, against this machine."""
         if self.is_watched is not None:
             human = msgspec.structs.replace(spec.human, at_terminal=self.is_watched)
             spec = msgspec.structs.replace(spec, human=human)
-        return preview_here(self.settings, spec, self.say, runs_here=not is_dry_run and self.starts_workers)
+        return preview_here(
+            self.settings, spec, self.on_note, runs_here=not is_dry_run and self.starts_workers
+        )
 
     @asynccontextmanager
     async def visit(self, *, writes: bool = False) -> AsyncIterator[FleetVisit]:
         """Connect to the fleet. A local one that is not up is started without agents."""
-        stored = reserve_stored(self.settings, self.say, writes=writes, lingers=self.lingers)
+        stored = reserve_stored(self.settings, self.on_note, writes=writes, lingers=self.lingers)
         async with in_thread(stored) as grant, self._connect() as fleet:
             yield FleetVisit(fleet, grant)
 
@@ -134,11 +136,11 @@ class JobControl:
             if preview is None:
                 return job_id
             return await submit_job(
-                fleet, preview, self.say, is_starting=kind is not FleetKind.STANDING, key=key
+                fleet, preview, self.on_note, is_starting=kind is not FleetKind.STANDING, key=key
             )
 
         with fleet_for_job(
-            self.settings, roles_asked(spec), spec.parallel, self.say, lingers=self.lingers
+            self.settings, roles_asked(spec), spec.parallel, self.on_note, lingers=self.lingers
         ) as kind:
             yield AttendedJob(kind, preview, begin)
 
@@ -151,7 +153,7 @@ class JobControl:
                 return await steer(self.steering(fleet))
 
         was_working = self.is_working
-        with reserve_stored(self.settings, self.say, writes=True, lingers=self.lingers) as grant:
+        with reserve_stored(self.settings, self.on_note, writes=True, lingers=self.lingers) as grant:
             continuation = asyncio.run(run())
             yield continuation, _needs_workers(continuation, grant, was_working)
 
@@ -161,9 +163,9 @@ class JobControl:
         """Let a job go on without this process. Return its id, and a new job's workspace if known."""
 
         def keep_fleet(job_id: str) -> None:
-            with reserve(self.settings, (), self.say, job_id, lingers=self.lingers) as grant:
+            with reserve(self.settings, (), self.on_note, job_id, lingers=self.lingers) as grant:
                 if grant is None and self.settings.notify:
-                    self.say(
+                    self.on_note(
                         "Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY"
                     )
 
@@ -192,7 +194,7 @@ class JobControl:
     @asynccontextmanager
     async def _connect(self, *, has_topics: bool = True) -> AsyncIterator[Fleet]:
         try:
-            with printing_outages(self.settings, self.say):
+            with printing_outages(self.settings, self.on_note):
                 async with connect(self.settings, os.environ) as fleet:
                     if has_topics:
                         await check_partitions(fleet.bus, fleet.topics)

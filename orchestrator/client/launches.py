@@ -95,19 +95,19 @@ class Launches:
 def _start(key: str) -> None:
     redact = find_redactor(os.environ)
 
-    def say(line: str) -> None:
+    def on_note(line: str) -> None:
         os.write(1, f"{redact(line)}\n".encode(errors="replace"))
 
     try:
-        control = JobControl(load_settings(), say)
+        control = JobControl(load_settings(), on_note)
         with control.attend(decoding.from_json(sys.stdin.buffer.read(), type=JobSpec), key=key) as job:
             control.detach(job)
     except ConvoyError as error:
         # If the key is taken, the fleet has the same work, with another budget or other uncommitted changes.
         if not (isinstance(error, BadInput) and error.field == "key"):
-            say(f"Error: {error}")
+            on_note(f"Error: {error}")
             sys.exit(1)
-    say(_ACCEPTED)
+    on_note(_ACCEPTED)
 
 
 if __name__ == "__main__":

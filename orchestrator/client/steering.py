@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
-from codeconvoy.orchestrator.hosting.local.reservations import Say
+from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.lookup import default_recipient, find_job, find_job_or_task
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
@@ -36,7 +36,7 @@ class Steering:
 
     fleet: Fleet
     settings: Settings
-    say: Say
+    on_note: OnNote
 
     async def retry(self, wanted: str | None, budget: float | None = None) -> Continuation:
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
@@ -89,7 +89,7 @@ class Steering:
         return await undo(self.fleet, job, tuple(paths))
 
     async def wait_for_end(self, job_id: str) -> JobState:
-        self.say(f"Waiting for job {job_id} to end…")
+        self.on_note(f"Waiting for job {job_id} to end…")
         if (job := await self._poll_end(job_id, END_SECONDS)) is None:
             reason = f"job {job_id} has not ended within {END_SECONDS:.0f} s"
             raise Unavailable("fleet", reason, f"See what it waits for: convoy watch {job_id}")

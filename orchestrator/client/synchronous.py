@@ -9,7 +9,7 @@ from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from codeconvoy.orchestrator.client.asynchronous import AsyncClient, logger
-from codeconvoy.orchestrator.hosting.local.reservations import Say
+from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.job_report import JobEvent
 
 P = ParamSpec("P")
@@ -57,7 +57,7 @@ def _blocking(
 class Client:
     """`AsyncClient` with methods that block."""
 
-    def __init__(self, directory: str | os.PathLike[str] = ".", *, on_note: Say = logger.info) -> None:
+    def __init__(self, directory: str | os.PathLike[str] = ".", *, on_note: OnNote = logger.info) -> None:
         """Work in `directory`, as a command that is run there does. `on_note` gets notes and warnings."""
         self._client = AsyncClient(directory, on_note=on_note)
 

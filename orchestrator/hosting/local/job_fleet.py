@@ -1,6 +1,6 @@
 """Provides a fleet for a job, and submits the job to it: the standing fleet, or one on demand with its roles.
 
-The client calls this module, and passes a function `say` that shows notes to its user.
+The client calls this module, and passes a function `on_note` that shows notes to its user.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
 )
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import (
-    Say,
+    OnNote,
     compare_with_foreground,
     has_history,
     has_standing_fleet,
@@ -68,14 +68,14 @@ class FleetKind(Enum):
     """On demand, with a broker that forgets everything."""
 
 
-def preview_here(settings: Settings, job: JobSpec, say: Say, *, runs_here: bool = False) -> Preview:
+def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here: bool = False) -> Preview:
     """Preview a job, and report warnings. If it `runs_here`, this machine must be able to run its roles."""
     from codeconvoy.workers.roles.factory import check_declared  # imports all agents
 
     known = roles_of(settings)
     job_preview = preview(job, known, settings.cache)
     for warning in accept_warnings(job_preview.spec):
-        say(f"Warning: {warning}")
+        on_note(f"Warning: {warning}")
     credentials = credentials_of(settings, known, os.environ)
     for name in roles_asked(job_preview.spec):
         warn_of_login(known[name])
@@ -84,13 +84,15 @@ def preview_here(settings: Settings, job: JobSpec, say: Say, *, runs_here: bool 
         except BadInput as error:
             if runs_here:
                 raise
-            say(f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {error}")
+            on_note(
+                f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {error}"
+            )
     return job_preview
 
 
 @contextmanager
 def fleet_for_job(
-    settings: Settings, roles: Sequence[str], parallel: int, say: Say, *, lingers: bool = False
+    settings: Settings, roles: Sequence[str], parallel: int, on_note: OnNote, *, lingers: bool = False
 ) -> Iterator[FleetKind]:
     """Use the standing fleet, or else start or join a fleet on demand, and keep it running.
 
@@ -103,13 +105,13 @@ def fleet_for_job(
     if has_standing_fleet(settings):
         if not (settings.kafka and settings.redis):  # otherwise they may name another fleet
             # `report_outdated_shares` names each shared file and variable.
-            outdated = compare_with_foreground(settings, say) - {TOOLS, *settings.sandbox.variables}
-            warn_of_outdated(outdated, say, "`convoy up` has started the workers", "restart `convoy up`")
-        _report_capacity(settings, roles, parallel, say)
+            outdated = compare_with_foreground(settings, on_note) - {TOOLS, *settings.sandbox.variables}
+            warn_of_outdated(outdated, on_note, "`convoy up` has started the workers", "restart `convoy up`")
+        _report_capacity(settings, roles, parallel, on_note)
         yield FleetKind.STANDING
         return
     sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
-    hold = partial(reserve, sized, say=say, lingers=lingers, fingerprint=take_fingerprint(sized))
+    hold = partial(reserve, sized, on_note=on_note, lingers=lingers, fingerprint=take_fingerprint(sized))
     may_have_jobs = has_history(settings) or settings.kafka
     with ExitStack() as stack:
         # Checking a role may take seconds, and a worker that stays has done it.
@@ -123,47 +125,49 @@ def fleet_for_job(
             reason = f"another job or a board uses its workers, which have another {min(accounts)}"
             raise Unavailable("fleet", reason, "Wait for its end, or stop it: convoy down")
         if may_have_jobs and starting:
-            _report_resumed(settings, starting, say)
-        warn_of_outdated(grant.outdated, say, "another job or a board uses the workers", "let that one end")
+            _report_resumed(settings, starting, on_note)
+        warn_of_outdated(
+            grant.outdated, on_note, "another job or a board uses the workers", "let that one end"
+        )
         if SIZE in grant.outdated:
-            _report_capacity(settings, set(roles) - set(starting), parallel, say)
+            _report_capacity(settings, set(roles) - set(starting), parallel, on_note)
         if is_mock := find_connection(settings).embedded:
-            say(MOCK_WARNING)
+            on_note(MOCK_WARNING)
         yield FleetKind.MOCK if is_mock else FleetKind.ON_DEMAND
 
 
-def warn_of_outdated(outdated: Collection[str], say: Say, cause: str, remedy: str) -> None:
+def warn_of_outdated(outdated: Collection[str], on_note: OnNote, cause: str, remedy: str) -> None:
     """Name the parts of the fingerprint that a job does not get from this shell, variables last."""
     names = sorted(set(outdated) - {SIZE, TOKENS, DIRECTORY}, key=lambda name: (" " not in name, name))
     if len(names) > _NAMED_DIFFERENCES:
         names[_NAMED_DIFFERENCES:] = [f"and {len(names) - _NAMED_DIFFERENCES} more"]
     if names:
-        say(
+        on_note(
             f"Warning: {cause}, so this job runs with their values of: {', '.join(names)}.\n"
             f"To use those of this shell, cancel the job, {remedy}, and submit the job again"
         )
 
 
 async def submit_job(
-    fleet: Fleet, job_preview: Preview, say: Say, *, is_starting: bool = False, key: str = ""
+    fleet: Fleet, job_preview: Preview, on_note: OnNote, *, is_starting: bool = False, key: str = ""
 ) -> str:
     """Name the model servers of a job, submit it, and return its id. Raises as `actions.submit.submit`."""
     await prepare_topics(fleet, [SUBMITTER])
     await check_partitions(fleet.bus, fleet.topics)
     async for line in server_lines(fleet, job_preview.spec, is_own_fleet=is_starting):
-        say(line)
+        on_note(line)
     if not is_starting:  # a fleet on demand has compared its fingerprint
-        await report_outdated_shares(fleet, job_preview.spec, say)
+        await report_outdated_shares(fleet, job_preview.spec, on_note)
     return await submit(fleet, job_preview.submitted, is_starting=is_starting, key=key)
 
 
-async def report_outdated_shares(fleet: Fleet, spec: JobSpec, say: Say) -> None:
+async def report_outdated_shares(fleet: Fleet, spec: JobSpec, on_note: OnNote) -> None:
     """Warn if the running workers of a job have other shared files or variables than this shell."""
     agents = [name for name in roles_asked(spec) if name in fleet.roles]
     roles = [RUNNER_ROLE, *(name for name in agents if fleet.roles[name].provider == CODING_AGENT)]
     running = await read_through_outage(lambda: running_workers(fleet, roles))
     if names := outdated_shares(running.values(), fleet.settings.sandbox):
-        say(
+        on_note(
             f"Warning: this job does not get your current {', '.join(map(repr, names))}, since workers read "
             "shared files and variables when they start.\n"
             "To use the current ones, cancel the job, restart the fleet, and submit the job again"
@@ -206,7 +210,7 @@ def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterato
             )
 
 
-def _report_resumed(settings: Settings, starting: Collection[str], say: Say) -> None:
+def _report_resumed(settings: Settings, starting: Collection[str], on_note: OnNote) -> None:
     async def read() -> Sequence[JobState]:
         async with connect(settings, os.environ) as fleet:
             return await fleet.jobs().jobs()
@@ -214,7 +218,7 @@ def _report_resumed(settings: Settings, starting: Collection[str], say: Say) -> 
     with _redis_errors():
         jobs = asyncio.run(read())
     for line in resumed_jobs(jobs, starting):
-        say(line)
+        on_note(line)
 
 
 @contextmanager
@@ -225,11 +229,11 @@ def _redis_errors() -> Iterator[None]:
         raise redis_unavailable(error) from error
 
 
-def _report_capacity(settings: Settings, running: Collection[str], parallel: int, say: Say) -> None:
+def _report_capacity(settings: Settings, running: Collection[str], parallel: int, on_note: OnNote) -> None:
     """Print a note if the workers of these roles, which run already, may be too small for a job."""
     slots = sum(role.concurrency for name, role in roles_of(settings).items() if name in running)
     if 0 < slots < parallel:
-        say(
+        on_note(
             f"Note: running workers keep their size, so they may run only {slots} agents at once. "
             f"For {parallel}, start them with CONVOY_PARALLEL={parallel}"
         )

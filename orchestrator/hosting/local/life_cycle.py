@@ -43,7 +43,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     SOCKET,
     FleetGrant,
     FleetRequest,
-    Say,
+    OnNote,
     socket_address,
 )
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
@@ -67,7 +67,7 @@ FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[N
 
 
 @contextmanager
-def running_services(settings: Settings, force: Force, say: Say) -> Iterator[Connection]:
+def running_services(settings: Settings, force: Force, on_note: OnNote) -> Iterator[Connection]:
     """Lock the fleet's directory, and keep its broker and Redis running. Raises as `bring_up` does."""
     with (
         terminating(),
@@ -75,7 +75,7 @@ def running_services(settings: Settings, force: Force, say: Say) -> Iterator[Con
         housekeeping(settings.data, settings.cache),
         ExitStack() as stack,
     ):
-        yield bring_up(settings, force, say, stack)
+        yield bring_up(settings, force, on_note, stack)
 
 
 class LocalFleet:

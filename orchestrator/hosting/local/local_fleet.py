@@ -102,13 +102,15 @@ def service_paths(settings: Settings) -> ServicePaths:
     return ServicePaths(settings.data.resolve(), settings.cache.resolve(), compose)
 
 
-def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack: ExitStack) -> Connection:
+def bring_up(
+    settings: Settings, force: Force, on_note: Callable[[str], None], stack: ExitStack
+) -> Connection:
     """Start broker and Redis, and keep them running. Both are stopped, Redis first, when the stack unwinds.
 
     Args:
         settings: the addresses of running servers, or the directory in which to start them.
         force: the kind of broker; empty: the best one available.
-        say: is called with the choice of servers, and with their outages.
+        on_note: is called with the choice of servers, and with their outages.
         stack: gets the callbacks that stop the servers.
 
     Raises:
@@ -119,13 +121,13 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
     chosen = choose_broker(settings.kafka, paths, force, client)
     stack.callback(chosen.stop)
     redact = find_redactor(os.environ)
-    say(redact(chosen.sentence))
+    on_note(redact(chosen.sentence))
     # The data in Redis belongs to one broker's log, and the embedded broker's log is new each time.
     redis = choose_redis(settings.redis, paths, "embedded" if chosen.embedded else force)
     stack.callback(redis.stop)
     if isinstance(redis.service, LocalRedis) and not chosen.embedded:
         stack.callback(redis.service.save_prompts)
-    say(redact(redis.sentence))
+    on_note(redact(redis.sentence))
     connection = Connection(
         kafka=chosen.bootstrap,
         redis=redis.url,
@@ -135,7 +137,7 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
     )
     chosen.wait_until_ready()
     services = {KAFKA: chosen.service, REDIS: redis.service}
-    stack.enter_context(keeping(services, settings.data, settings.written_folders, say))
+    stack.enter_context(keeping(services, settings.data, settings.written_folders, on_note))
     stack.enter_context(connection_file(settings.data, connection))
     return connection
 

@@ -87,8 +87,8 @@ def is_disturbed(settings: Settings) -> bool:
 class OutageNotes:
     """Prints a line when an outage begins, gets another cause, or ends."""
 
-    def __init__(self, data: Path, folders: Sequence[Path], say: Callable[[str], None]) -> None:
-        self._data, self._folders, self._say = data, folders, say
+    def __init__(self, data: Path, folders: Sequence[Path], on_note: Callable[[str], None]) -> None:
+        self._data, self._folders, self._on_note = data, folders, on_note
         self._shown: dict[str, str] = {}
 
     def update(self) -> None:
@@ -102,7 +102,7 @@ class OutageNotes:
         if line != self._shown.get(name, ""):
             self._shown[name] = line
             with suppress(OSError, SystemExit):  # the output may be on the full disk, or a closed pipe
-                self._say(line or at_end)
+                self._on_note(line or at_end)
 
     @contextmanager
     def printing(self) -> Iterator[None]:
@@ -123,11 +123,11 @@ class OutageNotes:
             thread.join()
 
 
-def printing_outages(settings: Settings, say: Callable[[str], None]) -> AbstractContextManager[None]:
+def printing_outages(settings: Settings, on_note: Callable[[str], None]) -> AbstractContextManager[None]:
     """Print the outages of a local fleet while the context is open."""
     if not uses_local_fleet(settings):
         return nullcontext()
-    return OutageNotes(settings.data, settings.written_folders, say).printing()
+    return OutageNotes(settings.data, settings.written_folders, on_note).printing()
 
 
 async def read_through_outage(read: Callable[[], Awaitable[T]], settings: Settings | None = None) -> T:

@@ -47,7 +47,7 @@ SOCKET = "fleet.sock"
 _POLL_SECONDS = 0.1
 _QUIET_SECONDS = 30.0
 
-Say = Callable[[str], None]
+OnNote = Callable[[str], None]
 
 
 class FleetRequest(msgspec.Struct, frozen=True):
@@ -136,7 +136,7 @@ def has_history(settings: Settings) -> bool:
 def reserve(
     settings: Settings,
     components: Sequence[str],
-    say: Say,
+    on_note: OnNote,
     job_id: str = "",
     *,
     lingers: bool = False,
@@ -152,11 +152,11 @@ def reserve(
         Unavailable: the fleet or one of the components does not start.
         BadInput: the fleet refuses a setting or its stored data.
     """
-    wait, request = _Wait(settings.data, say), None
+    wait, request = _Wait(settings.data, on_note), None
     while not has_standing_fleet(settings):
         if not settings.unsandboxed or sys.platform == "win32":
             require_linux("A local fleet")
-        connection, process = _connect_or_start(settings, say)
+        connection, process = _connect_or_start(settings, on_note)
         if request is None:  # made while the fleet starts
             if fingerprint is None:
                 fingerprint = {} if set(components) <= set(READERS) else take_fingerprint(settings)
@@ -177,11 +177,11 @@ def reserve(
                             raise Unavailable("fleet", *grant.failure)
                         if process is not None and grant.linger_seconds:
                             stays = duration(grant.linger_seconds)
-                            say(f"It stays for {stays} after the last command. Stop it: convoy down")
+                            on_note(f"It stays for {stays} after the last command. Stop it: convoy down")
                         yield grant
                         return
                     finally:
-                        _release(connection, settings.data, say)
+                        _release(connection, settings.data, on_note)
         if process is not None:
             while process.poll() is None:
                 wait.pause()
@@ -193,7 +193,7 @@ def reserve(
 
 @contextmanager
 def reserve_stored(
-    settings: Settings, say: Say, *, writes: bool, lingers: bool
+    settings: Settings, on_note: OnNote, *, writes: bool, lingers: bool
 ) -> Iterator[FleetGrant | None]:
     """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
 
@@ -201,7 +201,7 @@ def reserve_stored(
     """
     components = (*FOLDS, *SERVICE_ROLES) if writes else READERS
     with (
-        reserve(settings, components, say, lingers=lingers)
+        reserve(settings, components, on_note, lingers=lingers)
         if has_history(settings)
         else nullcontext() as grant
     ):
@@ -209,9 +209,9 @@ def reserve_stored(
 
 
 @contextmanager
-def join(settings: Settings, say: Say) -> Iterator[FleetGrant | None]:
+def join(settings: Settings, on_note: OnNote) -> Iterator[FleetGrant | None]:
     """Reserve the fleet on demand that runs here, and start nothing. Yields None if none runs."""
-    wait = _Wait(settings.data, say)
+    wait = _Wait(settings.data, on_note)
     while is_on_demand(settings):
         if (connection := _connect(settings.data)) is not None:
             with connection:
@@ -222,30 +222,30 @@ def join(settings: Settings, say: Say) -> Iterator[FleetGrant | None]:
     yield None
 
 
-def compare_with_foreground(settings: Settings, say: Say) -> frozenset[str]:
+def compare_with_foreground(settings: Settings, on_note: OnNote) -> frozenset[str]:
     """Return the parts of this process's fingerprint that differ in the `convoy up` of this directory."""
     if (connection := _connect(settings.data)) is None:  # none runs, or it is of an earlier release
         return frozenset()
     with connection:
         request = FleetRequest((), {}, identity=None, fingerprint=take_fingerprint(settings))
-        grant = _ask(connection, request, _Wait(settings.data, say))
+        grant = _ask(connection, request, _Wait(settings.data, on_note))
     return grant.outdated if grant else frozenset()
 
 
-def linger_left(settings: Settings, say: Say) -> float | None:
+def linger_left(settings: Settings, on_note: OnNote) -> float | None:
     """Return the seconds after which a lingering fleet stops; None if none lingers here."""
-    with join(settings, say) as grant:
+    with join(settings, on_note) as grant:
         return None if grant is None else grant.stops_in_seconds
 
 
-def has_working_fleet(settings: Settings, say: Say) -> bool:
+def has_working_fleet(settings: Settings, on_note: OnNote) -> bool:
     """Whether there is a fleet that may work on open jobs, which a lingering one does not."""
-    return has_fleet(settings) and linger_left(settings, say) is None
+    return has_fleet(settings) and linger_left(settings, on_note) is None
 
 
-def stop_lingering(settings: Settings, say: Say) -> None:
+def stop_lingering(settings: Settings, on_note: OnNote) -> None:
     """Stop the fleet in this directory if it only lingers, and wait for its end."""
-    wait = _Wait(settings.data, say)
+    wait = _Wait(settings.data, on_note)
     while is_locked(settings.data / LOCK):
         if (connection := _connect(settings.data)) is not None:
             with connection:
@@ -257,9 +257,9 @@ def stop_lingering(settings: Settings, say: Say) -> None:
 class _Wait:
     """Bounds the wait for a fleet, and reports it if it is long."""
 
-    def __init__(self, data: Path, say: Say) -> None:
-        self._logs, self._say, self._pauses = data / "logs", say, 0
-        self._outages = OutageNotes(data, (data.absolute(),), say)
+    def __init__(self, data: Path, on_note: OnNote) -> None:
+        self._logs, self._on_note, self._pauses = data / "logs", on_note, 0
+        self._outages = OutageNotes(data, (data.absolute(),), on_note)
 
     def pause(self, connection: socket.socket | None = None) -> None:
         """Wait a moment, or until the connection has something to read."""
@@ -273,7 +273,7 @@ class _Wait:
         if self._pauses * _POLL_SECONDS > START_SECONDS:
             raise Unavailable("fleet", f"it is not ready after {START_SECONDS:.0f} s", f"See {self._logs}")
         if self._pauses % round(_QUIET_SECONDS / _POLL_SECONDS) == 0:
-            self._say(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
+            self._on_note(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
 
 
 def _environment(settings: Settings) -> dict[bytes, bytes]:
@@ -291,7 +291,7 @@ def _connect(data: Path) -> socket.socket | None:
 
 
 def _connect_or_start(
-    settings: Settings, say: Say
+    settings: Settings, on_note: OnNote
 ) -> "tuple[socket.socket | None, subprocess.Popen[bytes] | None]":
     """Return a connection to the fleet, if one can be had now, and its process, if this call started it."""
     if is_on_demand(settings) and (connection := _connect(settings.data)) is not None:
@@ -299,21 +299,23 @@ def _connect_or_start(
     with open_lock(settings.data, LOCK) as own:
         if is_up(settings.data) or not lock(own):
             return None, None
-        return _start(settings, own, say)
+        return _start(settings, own, on_note)
 
 
-def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket, subprocess.Popen[bytes]]":
+def _start(
+    settings: Settings, own: IO[bytes], on_note: OnNote
+) -> "tuple[socket.socket, subprocess.Popen[bytes]]":
     """Start a fleet that can outlive this command. Its standard input is the first reservation."""
     from codeconvoy.orchestrator.hosting.local.jars import has_jars
     from codeconvoy.orchestrator.hosting.local.local_fleet import service_paths
     from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
 
-    say("No fleet is running here. Starting one…")
+    on_note("No fleet is running here. Starting one…")
     broker, paths = "kafka", service_paths(settings)
     # The download happens here, where the terminal is.
     is_chosen = settings.kafka or (paths.has_local_logs and has_jars(paths.cache)) or paths.uses_docker()
     if not is_chosen and isinstance(problem := fetch_local_kafka(paths), str):
-        say(problem)
+        on_note(problem)
         broker = "embedded"
     argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)
     log = _log(settings.data)
@@ -347,14 +349,14 @@ def _ask(connection: socket.socket, request: FleetRequest, wait: _Wait) -> Fleet
     return None
 
 
-def _release(connection: socket.socket, data: Path, say: Say) -> None:
+def _release(connection: socket.socket, data: Path, on_note: OnNote) -> None:
     """End a reservation. After the last, wait until the fleet has ended or lingers, so no work goes on."""
     connection.settimeout(STOP_SECONDS)
     try:
         connection.shutdown(socket.SHUT_WR)
         connection.recv(1)
     except TimeoutError:
-        say(f"The fleet is still stopping. See {_log(data)}")
+        on_note(f"The fleet is still stopping. See {_log(data)}")
     except OSError:
         pass  # it has ended already
 

@@ -112,19 +112,19 @@ class ServiceKeeper:
 
 @contextmanager
 def keeping(
-    services: Mapping[str, object], data: Path, folders: Sequence[Path], say: Callable[[str], None]
+    services: Mapping[str, object], data: Path, folders: Sequence[Path], on_note: Callable[[str], None]
 ) -> Iterator[None]:
-    """Keep the services running that can be restarted. Report events of services and disks to `say`.
+    """Keep the services running that can be restarted. Report events of services and disks to `on_note`.
 
     Args:
         services: by the name that users know.
         data: the fleet's directory.
         folders: all that the fleet writes to.
-        say: is called from other threads.
+        on_note: is called from other threads.
     """
     kept = {name: service for name, service in services.items() if isinstance(service, Restartable)}
     stop = threading.Event()
-    with recording_outages(data, tuple(kept)) as record, OutageNotes(data, folders, say).printing():
+    with recording_outages(data, tuple(kept)) as record, OutageNotes(data, folders, on_note).printing():
         threads = [
             threading.Thread(
                 target=ServiceKeeper(service, data, partial(record, name), stop).run, daemon=True

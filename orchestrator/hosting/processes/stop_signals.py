@@ -1,6 +1,6 @@
 """Handles stop signals: a process finishes its current work, however many signals it gets.
 
-Its exit status is that of the work.
+Its exit status reports whether that succeeded.
 """
 
 import asyncio

@@ -48,7 +48,7 @@ class BoardOptions:
     is_read_only: bool
     check_job: Callable[[JobSpec], None]
     """Raises if this board may not start a job."""
-    say: Callable[[str], None]
+    on_note: Callable[[str], None]
     """Gets the notes and warnings of starting a job."""
 
     @property
@@ -66,7 +66,7 @@ def listening(
     settings: Settings,
     check_job: Callable[[JobSpec], None] = allow_job,
     *,
-    say: Callable[[str], None] = logging.getLogger(__name__).info,
+    on_note: Callable[[str], None] = logging.getLogger(__name__).info,
     host: str = LOOPBACK,
     port: int = 0,
     allowed_hosts: tuple[str, ...] = (),
@@ -92,7 +92,7 @@ def listening(
         token = chosen or own_token
         link = BoardLink(f"http://{name}:{listener.getsockname()[1]}", "" if chosen else token)
         yield BoardOptions(
-            settings, listener, link, token, (host, *allowed_hosts), is_read_only, check_job, say
+            settings, listener, link, token, (host, *allowed_hosts), is_read_only, check_job, on_note
         )
 
 

@@ -49,7 +49,7 @@ class Visit:
 
     @property
     def control(self) -> JobControl:
-        return JobControl(self.options.settings, self.options.say, is_watched=True)
+        return JobControl(self.options.settings, self.options.on_note, is_watched=True)
 
     def number(self, name: str, default: int = 0) -> int:
         """Return a whole number from the URL.

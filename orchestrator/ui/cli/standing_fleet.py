@@ -65,8 +65,8 @@ def run_standing_fleet(
     console = stdout()
     stop_lingering(settings, print_note)
     with ExitStack() as stack:
-        say = partial(console.print, soft_wrap=True)
-        connection = stack.enter_context(running_services(settings, force, say))
+        on_note = partial(console.print, soft_wrap=True)
+        connection = stack.enter_context(running_services(settings, force, on_note))
         _print_start(console, settings, connection, left)
         board = stack.enter_context(standing_board(settings_at(settings, connection)))
         console.print(f"Board: {board.to()}", soft_wrap=True)

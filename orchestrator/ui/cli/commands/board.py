@@ -73,7 +73,12 @@ def board(
     with terminating(), ExitStack() as stack:
         options = stack.enter_context(
             listening(
-                settings, say=print_note, host=host, port=port, allowed_hosts=names, is_read_only=read_only
+                settings,
+                on_note=print_note,
+                host=host,
+                port=port,
+                allowed_hosts=names,
+                is_read_only=read_only,
             )
         )
         components = READERS if read_only else (*FOLDS, *SERVICE_ROLES)

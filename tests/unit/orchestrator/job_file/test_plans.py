@@ -50,7 +50,7 @@ def test_a_bad_submission_is_refused(fields, field):
         ([{"goal": "g"}] * 201, "201 tasks"),
         ([{"goal": "g" * 250_000}], "Shorten"),
         ([{"goal": " "}], "empty"),
-        ([{"goal": "a\0"}], "NUL character"),
+        ([{"goal": "a\0"}], "zero byte"),
         ([{"goal": "g", "role": "git"}], "unknown role"),
         ([{"goal": "g", "after": []}], "unknown field"),
         ([{"goal": "g", "needs": ["x"]}], "unknown task id"),

@@ -57,7 +57,7 @@ def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -
         paced = replace(FIRST, name="c", options={**UNASKED, "requests_per_minute": "60"})
         rules = Role("d", RoleKind.EDIT, "", "codemod")
         shared, *models = await look(found, FIRST, replace(FIRST, name="e"), BOTH, paced, rules)
-        assert shared.grade is Grade.GOOD and "in Redis" in shared.says
+        assert shared.grade is Grade.GOOD and "through Redis" in shared.says
         assert [finding.says for finding in models] == [
             "a, e: openai:m CLOSED, no rate set",
             "b: openai:m CLOSED, no rate set; then anthropic:n CLOSED, no rate set",
@@ -111,7 +111,7 @@ def test_why_the_last_call_failed_and_what_a_server_does_not_take(redis_url: str
 def test_a_redis_that_is_away_is_said() -> None:
     port = CLOSED_PORT
     [finding] = asyncio.run(look(connection(f"redis://127.0.0.1:{port}/0", "p"), FIRST))
-    assert finding.grade is Grade.NOTE and "of its own" in finding.says and finding.remedy
+    assert finding.grade is Grade.NOTE and "its own breakers" in finding.says and finding.remedy
 
 
 def test_keys_and_models_are_looked_up_and_nobody_without_a_model_is_spoken_of() -> None:

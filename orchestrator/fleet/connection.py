@@ -228,11 +228,11 @@ async def connect(
     roles = roles_of(settings)
     registry = ConfluentRegistry.connect(settings.schema_registry) if settings.schema_registry else None
     codec = Codec.create(registry, topics, (*roles, *SERVICE_ROLES))
-    patience = PATIENCE_SECONDS if process == CLIENT else START_SECONDS
+    answer_seconds = PATIENCE_SECONDS if process == CLIENT else START_SECONDS
     client = kafka_settings(settings, connection.kafka)
     if process == CLIENT:  # a process of the fleet repeats a write that timed out; a command has one attempt
         client = {"delivery.timeout.ms": f"{RETRY_SECONDS * 1000:.0f}", **client}
-    bus = KafkaBus(client, embedded=connection.embedded, patience=patience)
+    bus = KafkaBus(client, embedded=connection.embedded, answer_seconds=answer_seconds)
     redis = open_redis(connection.redis)
     fleet = Fleet(
         bus=bus,

@@ -15,7 +15,7 @@ from typing import Any
 
 from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from codeconvoy.workers.runtime.engine.handler import AWAY, Handler
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
 from tests.simulation.process import SimProcess
 from tests.simulation.services import Notes, WatchedBroker
 
@@ -224,7 +224,7 @@ class RecordingHandler:
             run.outputs = len(outputs)
             ending = Ending.CANCELLED if run.is_cancelled else Ending.RESULT
             return outputs
-        except AWAY:
+        except OUTAGE_ERRORS:
             ending = Ending.AWAY
             raise
         except Exception as error:

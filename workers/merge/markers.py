@@ -21,7 +21,6 @@ _REGION = re.compile(
 
 
 def has_conflict(content: bytes) -> bool:
-    """Return whether a file holds markers of a conflict with others' edits."""
     return _START.search(content) is not None
 
 
@@ -37,18 +36,19 @@ def without_examples(path: str, content: bytes) -> bytes:
 
 
 def take_own_side(content: bytes) -> bytes:
-    """Resolve all conflicts in favour of the agent."""
     return _REGION.sub(lambda region: region["mine"], content)
 
 
 def drop_settled(content: bytes) -> bytes:
     """Remove the markers around sides that have become equal, as when a search and replace runs again."""
-    return _REGION.sub(lambda one: one["mine"] if one["mine"] == one["others"] else one[0], content)
+    return _REGION.sub(
+        lambda region: region["mine"] if region["mine"] == region["others"] else region[0], content
+    )
 
 
-def aside_of(path: str, obstacle: str = "") -> str:
-    """Return the place for an agent's file that can't have its path. `obstacle` is a file above it."""
-    top = obstacle or path
+def aside_of(path: str, blocking_file: str = "") -> str:
+    """Return the place for an agent's file that can't have its path. `blocking_file` is a file above it."""
+    top = blocking_file or path
     return f"{top}{_ASIDE}{path.removeprefix(top)}"
 
 

@@ -60,7 +60,6 @@ class ForgeHost:
 
     @property
     def api(self) -> str:
-        """The base URL of the REST API."""
         if self.kind is not ForgeKind.GITHUB:
             return f"{self.url}/api/{'v1' if self.kind is ForgeKind.GITEA else 'v4'}"
         own = Address.of(self.url)
@@ -98,7 +97,7 @@ class ForgeHost:
 def find_host(
     url: str, environment: Mapping[str, str], host_name: HostName | None = None
 ) -> ForgeHost | None:
-    """Return the forge that a remote is on; None if its host is no known forge.
+    """Return the forge that a remote is on; None if its host is not a known forge.
 
     Args:
         url: the remote.
@@ -165,7 +164,7 @@ def _configured_hosts(environment: Mapping[str, str]) -> Iterator[ForgeHost]:
         yield host(ForgeKind.GITEA, gitea, ("GITEA_TOKEN",), environment.get("GITEA_INSTANCE_SSH_HOST", ""))
     if _token_source(environment, _GITLAB_TOKENS):  # without a token, the branch is only pushed
         gitlab = next(filter(None, (_setting(environment, name) for name in _GITLAB_HOSTS)), GITLAB)
-        ssh_host = environment.get("GITLAB_SSH_HOST") or "altssh.gitlab.com" * (gitlab == GITLAB)
+        ssh_host = environment.get("GITLAB_SSH_HOST") or ("altssh.gitlab.com" if gitlab == GITLAB else "")
         yield host(ForgeKind.GITLAB, gitlab.removesuffix("/api/v4"), _GITLAB_TOKENS, ssh_host)
     cloud_tokens: tuple[str, ...] = _CLOUD_TOKENS
     if (named := _setting(environment, "GH_HOST")) not in ("", GITHUB):
@@ -214,7 +213,7 @@ def _token_of_gh(host: str, environment: Mapping[str, str]) -> str:
     try:
         done = run_program([program, "auth", "token", f"--hostname={host}"], _GH_SECONDS, environment=own)
     except OSError as error:
-        reason = f"`gh auth token` has failed: {type(error.__cause__ or error).__name__}"
+        reason = f"`gh auth token` failed: {type(error.__cause__ or error).__name__}"
         raise BadInput("pull_request", reason, "Unlock its keyring, or set GH_TOKEN") from error
     return "" if done.status else done.stdout.decode(errors="replace").strip()
 
@@ -225,7 +224,9 @@ def _checked(host: ForgeHost) -> ForgeHost:
     except Unavailable as error:  # a job would wait for a command that may never work
         raise BadInput(host.token_source, error.reason, error.remedy) from error
     if not _TOKEN.fullmatch(token):  # the HTTP client's own error would quote it
-        raise BadInput(host.token_source, "the token holds spaces or other than ASCII", "Copy it again")
+        raise BadInput(
+            host.token_source, "the token contains spaces or non-ASCII characters", "Copy it again"
+        )
     return host
 
 

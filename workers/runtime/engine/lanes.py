@@ -53,11 +53,10 @@ class Delivery:
     outputs: Sequence[Outgoing] | None = None
     """The outputs of the task, while they are still to be written."""
     is_leased: bool = False
-    """The task goes on after its partition has moved."""
+    """The task keeps running after its partition has moved."""
 
     @property
     def at(self) -> tuple[int, int]:
-        """The partition and offset of the record."""
         return self.record.partition, self.record.offset
 
     @property
@@ -82,7 +81,6 @@ class Lane:
 
 
 def tasks_of(lanes: Iterable[Lane]) -> list["asyncio.Task[None]"]:
-    """Return the asyncio tasks of those lanes that have one."""
     return [lane.task for lane in lanes if lane.task is not None]
 
 
@@ -115,7 +113,6 @@ class _Turns:
         return iter(self._priorities)
 
     def next(self) -> Lane | None:
-        """Take the lane whose turn it is, or None."""
         if not self._lines:
             return None
         lane = next(iter(self._lines[max(self._lines)].values()))[0]
@@ -155,7 +152,6 @@ class Lanes:
         """Keys that wait for a retry."""
 
     def add(self, delivery: Delivery) -> None:
-        """Queue a task under its key."""
         key = delivery.record.partition, delivery.record.key
         lane = self._lanes.get(key)
         if lane is None:
@@ -190,7 +186,7 @@ class Lanes:
             self._queue(lane)
 
     def give_back(self, lane: Lane) -> None:
-        """Free a lane that was chosen, and whose task does not begin."""
+        """Free a lane that was chosen, but whose task does not begin."""
         self._release(lane)
         self._queue(lane)
 
@@ -210,7 +206,7 @@ class Lanes:
         self._put_back(lane, delivery)
 
     def unblock(self, now: float) -> None:
-        """Let the keys go on whose time has come."""
+        """Unblock the keys whose retry is due."""
         while self._blocked and self._blocked[0][0] <= now:
             until, _, lane = heapq.heappop(self._blocked)
             if lane.blocked_until == until:
@@ -224,7 +220,6 @@ class Lanes:
 
     @property
     def is_full(self) -> bool:
-        """Whether all slots are taken."""
         return self.running >= self._slots
 
     @property
@@ -234,11 +229,11 @@ class Lanes:
 
     @property
     def unblocks_at(self) -> float | None:
-        """When the next key goes on."""
+        """When the next retry is due."""
         return self._blocked[0][0] if self._blocked else None
 
     def clear(self, partitions: Collection[int]) -> list[Delivery]:
-        """Forget, and return, the waiting tasks of these partitions. What runs stays."""
+        """Remove and return the waiting tasks of these partitions. Running tasks stay."""
         return self._clear(partitions, lambda delivery: False)
 
     def clear_above(self, partition: int, offset: int) -> list[Delivery]:
@@ -252,9 +247,9 @@ class Lanes:
         cleared: list[Delivery] = []
         for lane in [lane for lane in self._lanes.values() if lane.key[0] in partitions]:
             stay = deque(delivery for delivery in lane.waiting if stays(delivery))
-            gone = [delivery for delivery in lane.waiting if not stays(delivery)]
-            cleared += gone
-            self.bytes -= sum(len(delivery.record.value) for delivery in gone)
+            removed = [delivery for delivery in lane.waiting if not stays(delivery)]
+            cleared += removed
+            self.bytes -= sum(len(delivery.record.value) for delivery in removed)
             self.waiting -= len(lane.waiting) - len(stay)
             lane.waiting = stay
             if not stay:

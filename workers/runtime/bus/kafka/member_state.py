@@ -35,7 +35,6 @@ class MemberState:
             self.epochs[at] = self.epochs.get(at, 0) + 1
 
     def forget(self, partitions: Collection[TopicPartition]) -> None:
-        """Drop these partitions and their held records."""
         for at in partitions:
             self.starts.pop(at, None)
         self.held = [record for record in self.held if record.at not in partitions]
@@ -47,7 +46,7 @@ class MemberState:
     def attempt(self, call: Callable[[], None]) -> None:
         """Call the client, and keep its error for the next poll.
 
-        A callback must not raise: the client turns the error into something that is no exception (2.16),
+        A callback must not raise: the client turns the error into something that is not an exception (2.16),
         which would end the thread, and nobody would poll again.
         """
         try:

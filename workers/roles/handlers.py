@@ -79,7 +79,6 @@ class Handlers:
         return self.for_executor(self._agent_tasks(role, chain))
 
     def for_executor(self, executor: Executor) -> TaskHandler:
-        """Build the handler that gives its tasks to this executor."""
         fleet = self._fleet
         return TaskHandler(
             executor,
@@ -127,7 +126,7 @@ class Handlers:
             wrap=chain.around,
             count=chain.count,
             switched=chain.switched,
-            measure=chain.metrics.saw,
+            measure=chain.metrics.count_left_out,
         )
         if role.kind is RoleKind.MERGE:
             return MergeTasks(self.files, self.records, agent)

@@ -19,8 +19,8 @@ Three sources, the later ones over the earlier: what ships, the entry points of 
     provider = "openai"
     model = "the model's name"
 
-The models' roles that ship name neither provider nor model: which one is paid for is not ours to
-choose, and names of models do not last.
+The built-in model roles name neither a provider nor a model: the user chooses what to pay for, and model
+names change often.
 """
 
 import json
@@ -67,7 +67,7 @@ class _NextEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _RoleEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A `[roles.NAME]` table. What is not given stays as it is, or takes the default."""
+    """A `[roles.NAME]` table. An omitted field keeps its value, or takes the default."""
 
     kind: RoleKind | None = None
     description: str | None = None
@@ -165,21 +165,20 @@ def _table(content: object, shape: type[T], field: str) -> T:
         if place == ".kind`":
             remedy = f"Use one of: {', '.join(RoleKind)}"
         elif "unknown field" in reason:
-            known = ", ".join(one.name for one in msgspec.structs.fields(shape))
+            known = ", ".join(field.name for field in msgspec.structs.fields(shape))
             remedy = f"The fields here are: {known}"
         raise BadInput(f"{field}{place.rstrip('`')}", reason, remedy) from error
 
 
 def _check_name(name: str, field: str) -> None:
-    """Check that a role may have this name."""
     check_role(name)
     if name in TAKEN:
         remedy = f"Choose another name than {', '.join(sorted(TAKEN))}"
-        raise BadInput(field, f"{name!r} is a name of convoy's own", remedy)
+        raise BadInput(field, f"{name!r} is a reserved name", remedy)
 
 
 def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) -> Role:
-    """Return the role that an entry makes, of nothing or of the role that had this name."""
+    """Build the role of an entry, on top of the earlier role of this name if there is one."""
     field = f"roles.{name}"
     _check_name(name, field)
     if former is None:
@@ -203,9 +202,11 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
         prompt = _read_file(directory / entry.prompt_file, f"{field}.prompt_file")
     if entry.concurrency is not None and not 1 <= entry.concurrency <= MAX_CONCURRENCY:
         reason = f"{entry.concurrency} is not between 1 and {MAX_CONCURRENCY}"
-        raise BadInput(f"{field}.concurrency", reason, "Give the tasks in flight in one process")
+        raise BadInput(
+            f"{field}.concurrency", reason, "Give the number of tasks that one process runs at once"
+        )
     moved = entry.provider is not None and entry.provider != former.provider
-    given = {
+    overrides = {
         "description": entry.description,
         "provider": entry.provider,
         # A model and options of the former provider mean nothing to another one.
@@ -217,7 +218,7 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
     }
     options = _options(entry.options)
     kept = {} if moved else former.options
-    changes = {key: value for key, value in given.items() if value is not None}
+    changes = {key: value for key, value in overrides.items() if value is not None}
     return replace(former, options={**kept, **options}, **changes)  # type: ignore[arg-type]
 
 
@@ -235,20 +236,19 @@ def _check_argv(provider: str, options: Options, field: str) -> None:
 
     A package's provider may have an option of this name that is something else.
     """
-    given = options.get("argv", [])
-    if provider != "command" or isinstance(given, list):
+    argv = options.get("argv", [])
+    if provider != "command" or isinstance(argv, list):
         return
     try:
-        words = shlex.split(given) if isinstance(given, str) else []
+        words = shlex.split(argv) if isinstance(argv, str) else []
     except ValueError:
         words = []
     example = json.dumps(words or ["my-agent", "--json"], ensure_ascii=False)
-    raise BadInput(f"{field}.options.argv", f"{given!r} is not a list of strings", f"Write argv = {example}")
+    raise BadInput(f"{field}.options.argv", f"{argv!r} is not a list of strings", f"Write argv = {example}")
 
 
-def _options(given: Options) -> dict[str, str]:
-    """Convert options to strings."""
-    return {key: _option(value) for key, value in given.items()}
+def _options(options: Options) -> dict[str, str]:
+    return {key: _option(value) for key, value in options.items()}
 
 
 def _option(value: str | bool | int | float | list[str]) -> str:
@@ -270,17 +270,16 @@ def _with_defaults(role: Role, defaults: _Defaults, further: tuple[NextProvider,
 
 
 def _installed_roles() -> Iterable[Role]:
-    """Return the roles of installed packages."""
     for point in entry_points(group=ROLES_GROUP):
         field = f"entry point {point.name!r} of {ROLES_GROUP}"
         try:
             loaded = point.load()
-            made = loaded() if callable(loaded) and not isinstance(loaded, Role) else loaded
-            found = [made] if isinstance(made, Role) else list(made)
+            declared = loaded() if callable(loaded) and not isinstance(loaded, Role) else loaded
+            roles = [declared] if isinstance(declared, Role) else list(declared)
         except Exception as error:
             remedy = "Correct or uninstall the package that declares it"
             raise BadInput(field, f"it fails: {type(error).__name__}: {error}", remedy) from error
-        for role in found:
+        for role in roles:
             if not isinstance(role, Role):
                 raise BadInput(field, f"it gives {type(role).__name__}, not Role", "Give Role objects")
             _check_name(role.name, field)

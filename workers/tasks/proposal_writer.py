@@ -46,7 +46,6 @@ class ProposalWriter:
     """Notified when an answer may be there."""
 
     def record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
-        """Return the answer to a task's round."""
         return self.of_round(task.workspace, task.job_id, task.task_id, task.round, payload)
 
     def further(self, task: Task, task_id: str, payload: ProposalPayload) -> ProposalRecord:
@@ -60,7 +59,6 @@ class ProposalWriter:
     def of_round(
         self, workspace: str, job_id: str, task_id: str, round_: int, payload: ProposalPayload
     ) -> ProposalRecord:
-        """Return a record about a round of a task."""
         return ProposalRecord(
             workspace=workspace,
             job_id=job_id,
@@ -140,7 +138,7 @@ class ProposalWriter:
     async def wait_for_round(
         self, workspace: str, task_id: str, look: Callable[[], Awaitable[T | None]], seconds: float
     ) -> T | None:
-        """Look at the round of a task until there is something; None if there is nothing in time."""
+        """Poll `look` on the round of a task until it returns a value; None after the timeout."""
         with self.waiters.waiting_for([round_field(workspace, task_id)]) as changed:
             return await wait_for(look, seconds, changed)
 

@@ -162,23 +162,23 @@ class TaskHandler(Handler):
     async def _handle(self, record: Record, task: Task) -> Sequence[Outgoing]:
         if not await is_awaited(self._workspaces, task):
             return ()
-        made = await self._load_stored(task)
-        if made is None and not task.is_last_call:
+        stored = await self._load_stored(task)
+        if stored is None and not task.is_last_call:
             self._pauses.check_start(task)
             await self._wait_for_previous(record.key)
-            made = await self._execute(task) if await self._wait_for_room(task) else None
-        if made is None:
+            stored = await self._execute(task) if await self._wait_for_room(task) else None
+        if stored is None:
             return ()
-        await self._workspaces.cache_contents(made)
+        await self._workspaces.cache_contents(stored)
         kind = kind_of(task.work)
         if kind.continues_round:
             # The next merge of this file is made on top of this one, or it would be overtaken.
-            await self._writer.append(made)
+            await self._writer.append(stored)
             await self._wait_until_decided(task, task.deadline_seconds)
             return ()
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
             self._last[record.key] = task
-        return (self._writer.outgoing(made),)
+        return (self._writer.outgoing(stored),)
 
     async def _execute_shared(self, task: Task) -> None:
         """Do work that serves a whole workspace.
@@ -217,7 +217,7 @@ class TaskHandler(Handler):
         if tries + 1 == DELAYED_TRIES:
             try:
                 await self._writer.report_delay(task, reason[:MAX_CHARS])
-            except OUTAGE_ERRORS:  # the job can't be told now either: the next try reports it
+            except OUTAGE_ERRORS:  # the job's log is unavailable too: the next try reports it
                 return
         self._delays[delay] = tries + 1
 
@@ -275,8 +275,8 @@ class TaskHandler(Handler):
             payload = failure(
                 task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
             )
-        except BadInput as bad:
-            payload = failure(task, str(bad), refusal=Refusal.of(bad))
+        except BadInput as invalid:
+            payload = failure(task, str(invalid), refusal=Refusal.of(invalid))
         except Unavailable as unavailable:
             if should_wait(task, unavailable):
                 raise
@@ -296,7 +296,7 @@ class TaskHandler(Handler):
         try:
             self._writer.outgoing(record)
         except Unencodable as error:
-            # What is too large will be so again; what can't be written otherwise may be a model's slip.
+            # A proposal that is too large will be so again. Other failures may be a model's slip.
             is_retryable = not isinstance(error, TooLarge)
             record = self._record(task, failure(task, str(error), is_retryable))
         if kind_of(task.work).is_stored:
@@ -318,7 +318,7 @@ class TaskHandler(Handler):
         return self._writer.record(task, redact_payload(payload, self._redact))
 
     async def _store(self, record: ProposalRecord) -> None:
-        """Store a result, however long the broker is away: doing the task again would cost more."""
+        """Store a result, however long the broker is unavailable: redoing the task would cost more."""
         storing = f"storing the result of task {record.task_id}"
         try:
             await retry_while_unavailable(partial(self._writer.store, record), STORE_SECONDS, storing)
@@ -327,7 +327,7 @@ class TaskHandler(Handler):
 
 
 def should_wait(task: Task, unavailable: Unavailable) -> bool:
-    """Return whether a task waits out an outage. What git and the sandbox lack may never come back."""
+    """Return whether a task waits out an outage. Failures of git and the sandbox may be permanent."""
     kind = kind_of(task.work)
     if kind.continues_round or unavailable.service in kind.waits_for:
         return True
@@ -357,7 +357,6 @@ def failure(
     refusal: Refusal | None = None,
     usage: Usage | None = None,
 ) -> ProposalPayload:
-    """Return the answer to a task that can't be done."""
     if kind_of(task.work).failure is Unmerged:
         assert task.merge is not None, "only a merge has a try that can fail"
         return Unmerged(merge=task.merge, reason=reason)

@@ -1,8 +1,7 @@
 """Rule-based agents: the provider `codemod`.
 
-What an agent does is in its role's option `rules`: `ruff:UP,I` (rule codes), `libcst:tidy`,
-`reviewer` or `tester`. Files that are not Python, or do not parse, are left as they are, and the
-answer says so: for a rule set that is no failure.
+The role's option `rules` selects the agent: `ruff:UP,I` (rule codes), `libcst:tidy`, `reviewer` or `tester`.
+Files that are not Python, or do not parse, are skipped with a note in the answer, which is not a failure.
 """
 
 import ast
@@ -102,7 +101,7 @@ class RuleAgent:
 
 
 class ReviewerAgent:
-    """Rejects what breaks the file or takes away what others may use; untidiness is only remarked."""
+    """Rejects changes that break a file or remove public names. Issues of style only get a comment."""
 
     def __init__(self, target_version: str) -> None:
         self._target = target_version
@@ -122,9 +121,9 @@ class ReviewerAgent:
 
     async def _vote(self, base: SeenFile | None, file: SeenFile) -> Vote:
         path = file.path
-        found = await problems(path, base.content if base else None, file.content, self._target)
-        comments = tuple(problem.comment(path) for problem in (*blocking(found), *_remarks(found)))
-        return Vote(approved=not blocking(found), comments=comments)
+        objections = await problems(path, base.content if base else None, file.content, self._target)
+        comments = tuple(problem.comment(path) for problem in (*blocking(objections), *_remarks(objections)))
+        return Vote(approved=not blocking(objections), comments=comments)
 
     async def close(self) -> None:
         """Do nothing: the agent holds no resources."""
@@ -157,13 +156,12 @@ class TesterAgent:
         """Do nothing: the agent holds no resources."""
 
 
-def blocking(found: tuple[Regression, ...]) -> tuple[Regression, ...]:
-    """Return the problems for which a version is rejected."""
-    return tuple(problem for problem in found if problem.blocking)
+def blocking(regressions: tuple[Regression, ...]) -> tuple[Regression, ...]:
+    return tuple(problem for problem in regressions if problem.blocking)
 
 
-def _remarks(found: tuple[Regression, ...]) -> tuple[Regression, ...]:
-    return tuple(problem for problem in found if not problem.blocking)
+def _remarks(regressions: tuple[Regression, ...]) -> tuple[Regression, ...]:
+    return tuple(problem for problem in regressions if not problem.blocking)
 
 
 def _tree(path: str, content: bytes | None) -> ast.Module | str:

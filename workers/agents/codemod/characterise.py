@@ -1,8 +1,7 @@
-"""Writes tests that hold the present behaviour of a Python module.
+"""Writes characterisation tests for a Python module.
 
-The tests are derived from the text alone, nothing is imported or run here. What the text leaves
-open (names bound under a condition, computed values, decorated signatures) is not tested. The
-same text gives the same tests, byte for byte.
+The tests are derived from the source alone; nothing is imported or run. Conditionally bound names, computed
+values and decorated signatures are not tested. The same source gives the same tests, byte for byte.
 """
 
 import ast
@@ -145,15 +144,25 @@ def characterise(path: str, test_path: str, tree: ast.Module) -> bytes | None:
     """
     if not is_importable(path):
         return None
-    found = surface(tree)
-    public = _certain(found.public(path))
-    constants = {name: one.value for name, one in public.items() if one.kind is Kind.CONSTANT}
+    module_surface = surface(tree)
+    public = _certain(module_surface.public(path))
+    constants = {
+        name: definition.value for name, definition in public.items() if definition.kind is Kind.CONSTANT
+    }
     long = {name: repr(value) for name, value in constants.items() if len(repr(value)) > _LONGEST_VALUE}
-    exported = _exported(found)
+    exported = _exported(module_surface)
     sections = {
-        "names": [name for name, one in public.items() if one.kind in (Kind.OTHER, Kind.IMPORT)],
-        "functions": {name: one.signature for name, one in public.items() if one.kind is Kind.FUNCTION},
-        "classes": {name: _class(one) for name, one in public.items() if one.kind is Kind.CLASS},
+        "names": [
+            name for name, definition in public.items() if definition.kind in (Kind.OTHER, Kind.IMPORT)
+        ],
+        "functions": {
+            name: definition.signature
+            for name, definition in public.items()
+            if definition.kind is Kind.FUNCTION
+        },
+        "classes": {
+            name: _class(definition) for name, definition in public.items() if definition.kind is Kind.CLASS
+        },
         "constants": {name: value for name, value in constants.items() if name not in long},
         "hashes": {name: hashlib.sha256(text.encode()).hexdigest() for name, text in long.items()},
     }
@@ -163,29 +172,31 @@ def characterise(path: str, test_path: str, tree: ast.Module) -> bytes | None:
     return text.encode(errors="surrogatepass")
 
 
-def _exported(found: Surface) -> str:
-    return "None" if found.exported is None else pformat(list(found.exported), width=100)
+def _exported(module_surface: Surface) -> str:
+    return "None" if module_surface.exported is None else pformat(list(module_surface.exported), width=100)
 
 
 def _certain(definitions: Mapping[str, PublicName]) -> dict[str, PublicName]:
-    return {name: one for name, one in definitions.items() if one.certain}
+    return {name: definition for name, definition in definitions.items() if definition.certain}
 
 
 def _class(definition: PublicName) -> tuple[list[str] | None, dict[str, object], dict[str, object]]:
     """Bases, public methods, and public attributes that are short literals."""
     members = _certain(definition.members)
     methods: dict[str, object] = {
-        name: (str(one.kind), one.signature)
-        for name, one in members.items()
-        if one.kind in _METHODS and (not name.startswith("_") or name == "__init__")
+        name: (str(member.kind), member.signature)
+        for name, member in members.items()
+        if member.kind in _METHODS and (not name.startswith("_") or name == "__init__")
     }
     attributes: dict[str, object] = {
-        name: one.value
-        for name, one in members.items()
-        if one.kind is Kind.CONSTANT and not name.startswith("_") and len(repr(one.value)) <= _LONGEST_VALUE
+        name: member.value
+        for name, member in members.items()
+        if member.kind is Kind.CONSTANT
+        and not name.startswith("_")
+        and len(repr(member.value)) <= _LONGEST_VALUE
     }
     bases = definition.bases
-    # What a metaclass or decorator makes of an attribute (Enum) is not in the text.
+    # The source does not show how a metaclass or decorator changes an attribute, as Enum does.
     if bases is None or any("Enum" in base or "Flag" in base for base in bases):
         attributes = {}
     return (None if bases is None else list(bases)), methods, attributes

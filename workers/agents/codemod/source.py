@@ -38,7 +38,6 @@ class Unparsable:
 
 
 def is_python(path: str) -> bool:
-    """Return whether a path names a Python source file."""
     return path.endswith((".py", ".pyi"))
 
 
@@ -54,5 +53,5 @@ def parse(content: bytes) -> ast.Module | Unparsable:
 
 
 def is_empty(tree: ast.Module) -> bool:
-    """True where nothing but a docstring is left."""
+    """Return whether nothing but a docstring is left."""
     return not tree.body or (len(tree.body) == 1 and ast.get_docstring(tree) is not None)

@@ -35,7 +35,6 @@ class Transcript:
         self._pending: deque[tuple[EntryKind, str]] = deque(maxlen=MAX_PENDING)
 
     def add(self, kind: EntryKind, text: str) -> None:
-        """Record a text."""
         # The final cut follows the redaction, which would not recognise half a secret.
         self._pending.append((kind, text[: 2 * MAX_ENTRY_CHARS]))
 
@@ -59,7 +58,7 @@ class Transcript:
     async def _flush(self) -> None:
         entries = [
             self._entry(kind, "\n".join(text for _, text in texts))
-            for kind, texts in groupby(self._pending, key=lambda one: one[0])
+            for kind, texts in groupby(self._pending, key=lambda entry: entry[0])
         ]
         self._pending.clear()
         if entries:

@@ -46,12 +46,10 @@ class Delimited:
 
 
 def opens(line: str) -> bool:
-    """Return whether a block begins on the line."""
     return _OPEN.match(line) is not None
 
 
 def closes(line: str) -> bool:
-    """Return whether a block ends on the line."""
     return _CLOSE.match(line) is not None
 
 
@@ -77,7 +75,7 @@ class BlockReader:
         if (at := bisect_right(ends, start)) < len(ends):
             return Delimited(kind, tuple(lines[start + 1 : ends[at]]), mark)
         marks = self._marks[kind]
-        at = bisect_right(marks, start, key=lambda each: each.line)
+        at = bisect_right(marks, start, key=lambda mark: mark.line)
         near = marks[at : at + 2 * MAX_NESTED + 2]
         if end := _end_of_search(near) if kind == "SEARCH" else _end_of(near):
             return Delimited(kind, tuple(lines[start + 1 : end]))
@@ -105,17 +103,16 @@ class _Mark(NamedTuple):
 
 
 def _marks(lines: Sequence[str]) -> list[_Mark]:
-    """Return the delimiters among the lines."""
-    found: list[_Mark] = []
+    marks: list[_Mark] = []
     for i, line in enumerate(lines):
         if line.startswith("=======") and (divides := _DIVIDER.match(line)):
-            found.append(_Mark(i, False, "", divides[1] or ""))
+            marks.append(_Mark(i, False, "", divides[1] or ""))
         elif line.startswith("<<<<<<< ") and (opened := _OPEN.match(line)):
-            found.append(_Mark(i, True, opened[1], opened[2] or ""))
+            marks.append(_Mark(i, True, opened[1], opened[2] or ""))
         elif line.startswith(">>>>>>> ") and (closed := _CLOSE.match(line)):
             kind = "SEARCH" if closed[1] == "REPLACE" else closed[1]
-            found.append(_Mark(i, False, kind, closed[2] or ""))
-    return found
+            marks.append(_Mark(i, False, kind, closed[2] or ""))
+    return marks
 
 
 def _end_of(marks: Iterable[_Mark]) -> int | None:
@@ -129,7 +126,7 @@ def _end_of(marks: Iterable[_Mark]) -> int | None:
 
 
 def _end_of_search(marks: Iterable[_Mark]) -> int | None:
-    """Likewise of a SEARCH block, by all delimiters behind its beginning: it must have a divider."""
+    """Return the line that ends a SEARCH block, given all later delimiters. The block needs a divider."""
     nested, first = _Nested(), None
     for mark in marks:
         if mark.kind == "SEARCH" and not mark.begins:
@@ -160,7 +157,7 @@ class _Nested:
         """Line, the number of delimiters before it, and whether those pair up."""
 
     def add(self, mark: _Mark) -> bool:
-        """Add the next one. False if these are too many."""
+        """Add the next delimiter. Return False if there are too many."""
         if not mark.kind:
             self._dividers.append((mark.line, len(self.delimiters), self._open == []))
             return len(self._dividers) <= MAX_NESTED
@@ -208,7 +205,7 @@ def new_id(*texts: str) -> str:
     """Return an id that none of the texts holds."""
     digest = sha256("\0".join(texts).encode("utf-8", "replace")).hexdigest()
     ids = (digest[i : i + 4] for i in range(len(digest) - 3))
-    return next((each for each in ids if not any(each in text for text in texts)), digest[:16])
+    return next((candidate for candidate in ids if not any(candidate in text for text in texts)), digest[:16])
 
 
 def with_id(how: str, mark: str) -> str:
@@ -219,7 +216,7 @@ def with_id(how: str, mark: str) -> str:
 
 
 def id_note(mark: str) -> str:
-    """Asks for the id."""
+    """Return the instruction to write the id after each delimiter."""
     return (
         f"The files hold lines that look like the delimiters of blocks. So write the id {mark} behind each "
         f"delimiter of your answer, and behind nothing else: <<<<<<< SEARCH {mark}, ======= {mark}, "

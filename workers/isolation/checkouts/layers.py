@@ -13,7 +13,7 @@ from codeconvoy.workers.isolation.checkouts.file_times import write_files
 from codeconvoy.workers.isolation.checkouts.git_index import GitIndex
 from codeconvoy.workers.isolation.checkouts.names import parents_of
 from codeconvoy.workers.isolation.sandbox.content_file import ContentFile
-from codeconvoy.workers.isolation.sandbox.directory import Directory, give
+from codeconvoy.workers.isolation.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
 
@@ -50,7 +50,7 @@ class Layer:
         """The directory to mount. It is laid out like the files of a sandbox."""
         self.path, self.files = self.root / CHECKOUT, files
         self.path.mkdir()
-        give(self.path, owner)
+        set_owner(self.path, owner)
         with Directory(self.path) as directory:
             self.index = GitIndex(committed, write_files(directory, files, contents, committed.changes))
         self.by_folder: dict[str, list[str]] = {}
@@ -64,7 +64,7 @@ class Layer:
     @cached_property
     def ranked_folders(self) -> list[str]:
         """The folders that hold files, beginning with those in which an agent is most likely to read."""
-        return sorted(self.by_folder, key=lambda one: -sum(map(_interest, self.by_folder[one])))
+        return sorted(self.by_folder, key=lambda folder: -sum(map(_interest, self.by_folder[folder])))
 
     def files_outside(self, excluded: Container[str]) -> Iterator[str]:
         """Yield the files that are neither excluded nor in an excluded folder."""

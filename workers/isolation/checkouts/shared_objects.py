@@ -53,7 +53,6 @@ class SharedObjects:
         self.repo = pygit2.Repository(str(self.directory), RepositoryOpenFlag.BARE)
 
     def read(self, blob: str) -> bytes:
-        """Return the content of a blob."""
         return self.repo[blob].read_raw()
 
     def copy_tags(self, source: pygit2.Repository) -> Mapping[str, str]:
@@ -66,7 +65,7 @@ class SharedObjects:
                 if name.startswith(b"refs/tags/")
                 else None
             )
-            if ref is None or isinstance(ref.target, str):  # a symbolic ref is no tag
+            if ref is None or isinstance(ref.target, str):  # a symbolic ref is not a tag
                 continue
             first = target = ref.target
             annotations: list[pygit2.Tag] = []

@@ -62,13 +62,13 @@ def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
 def plan_move(
     old: SnapshotTree, new: SnapshotTree, edits: Mapping[str, FileChange], labels: Mapping[str, str]
 ) -> Move:
-    """Merge what a program has made with what others have.
+    """Merge a program's edits with the changes of others.
 
     Args:
         old: the snapshot that the checkout holds.
         new: a newer one.
-        edits: the program's, by path.
-        labels: what the others' last change of each file was for: it names their side of a conflict.
+        edits: the program's edits, by path.
+        labels: the purpose of each file's last change by others, which labels their side of a conflict.
     """
     moved = set(new.files.since(old.files))
     # No program's edit has such a path, and libgit2 would refuse some of them.
@@ -78,12 +78,12 @@ def plan_move(
     others = {path: new.files[path] for path in paths if path in new.files}
     mine = {path: entry for path, entry in base.items() if path not in edits}
     mine |= {path: edit.after for path, edit in edits.items() if edit.after is not None}
-    made = {
+    edited = {
         edit.after.blob: edit.content for edit in edits.values() if edit.after and edit.content is not None
     }
 
     def read(blob: str) -> bytes:
-        return made[blob] if blob in made else (new if blob in new.contents else old).contents.read(blob)
+        return edited[blob] if blob in edited else (new if blob in new.contents else old).contents.read(blob)
 
     tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
     if tree.clashes:
@@ -111,8 +111,8 @@ def _unite(merged: MergedTree, new: SnapshotTree) -> MergedTree:
     names = names_above(clash.path for clash in merged.clashes)
     with Attributes(
         {name: new.contents.read(new.files[name].blob) for name in names if name in new.files}
-    ) as found:
-        return unite(merged, found.is_union)
+    ) as attributes:
+        return unite(merged, attributes.is_union)
 
 
 def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:
@@ -128,7 +128,7 @@ def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -
 def _resolve(
     clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry], labels: Mapping[str, str]
 ) -> None:
-    """Decide what a file holds that can't be merged: both sides between markers, or else the others'."""
+    """Choose the content of a conflicting file: both sides between markers, or else that of the others."""
     path, sides = clash.path, clash.sides
     move.conflicts[path] = clash.reason
     if sides is not None and sides.ours is not None and sides.theirs is not None:

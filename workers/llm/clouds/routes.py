@@ -39,14 +39,14 @@ def from_cloud(platform: Platform, target: str, body: bytes) -> tuple[str, bytes
     Project and region are dropped: the worker's settings decide about them, never an agent.
 
     Raises:
-        BadInput: it is no call of a model.
+        BadInput: the request is not a model call.
     """
     if not has_own_routes(platform):
         return target, body
     path = urlsplit(target).path
-    if (found := _PATHS[platform].fullmatch(path)) is None:
+    if (match := _PATHS[platform].fullmatch(path)) is None:
         raise BadInput(path, "the proxy does not forward it", "Only calls of models are forwarded")
-    model, action = unquote(found["model"]), found["action"]
+    model, action = unquote(match["model"]), match["action"]
     if model == _VERTEX_COUNT:
         return COUNT, body
     fields: dict[str, object] = {**_fields(body), "model": model}
@@ -65,7 +65,7 @@ def model_in(body: bytes) -> str:
         return ""
     model = decoding.from_json(_fields(body).get("model", b"null"))
     if not isinstance(model, str) or not _MODEL.fullmatch(model) or ".." in model:
-        raise BadInput("model", f"{model!r} is no id of a model", "Use the id that the cloud lists")
+        raise BadInput("model", f"{model!r} is not a model id", "Use the id that the cloud lists")
     return model
 
 

@@ -89,7 +89,7 @@ class SandboxTasks:
         tree = await self._snapshots.read(task.workspace, seen.number)
         test = seen.files[task.path].content
         if test is None:
-            raise AgentError(f"{task.path} is not there any more", retryable=True)
+            raise AgentError(f"{task.path} no longer exists", retryable=True)
         command = work.command.replace("{python}", "python3").replace("{path}", shlex.quote(task.path))
         activate = 'PATH="$PWD/.venv/bin:$PATH"'
         if task.directory:  # `prepare` starts there, but the path of a test counts from the top
@@ -111,7 +111,7 @@ class SandboxTasks:
         return self.propose(task, tree.number, tested, reads)
 
     async def trial(self, task: Task, work: TrialWork) -> Proposed:
-        """Run the check with a tester's tests. A check that failed without them too is no regression."""
+        """Run the check with a tester's tests. It is not a regression if it also failed without them."""
         head, tree = await self._head(task), await self._tree_of(task, work.held)
         reuse = iter([Reuse.SAME_TREE])  # blame needs new runs
 
@@ -128,13 +128,11 @@ class SandboxTasks:
             return self.propose(task, head, await _compare(run, tree, baselines, commands))
 
     async def check(self, task: Task, work: CheckWork) -> Proposed:
-        """Run a preflight, or a job's last check."""
         tree = await self._snapshots.read(task.workspace, await self._head(task))
         async with self.recording(task) as log:
             return self.propose(task, tree.number, await _check(self._commands(task, log), task, work, tree))
 
     async def find(self, task: Task, work: FindWork) -> Proposed:
-        """Run a campaign's finder, and make tasks of its problems."""
         head, is_last = await self._head(task), work.published != UNKNOWN_SNAPSHOT
         tree = await self._snapshots.read(task.workspace, work.published if is_last else head)
         seconds = task.deadline_seconds * 2 / 3

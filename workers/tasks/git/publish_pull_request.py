@@ -29,7 +29,7 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 _PROJECTION_SECONDS = 60.0
 _MAX_PROBLEM_CHARS = 9_500
-_NO_FORGE = "the host is no forge with a token, so the branch was only pushed"
+_NO_FORGE = "the host is not a forge with a token, so the branch was only pushed"
 
 
 class Description(Protocol):
@@ -92,7 +92,7 @@ async def publish_pull_request(
 
 
 class _Update:
-    """One update of a pull request. `link` has what is done so far."""
+    """One update of a pull request. `link` records the steps that are done."""
 
     def __init__(
         self, jobs: Jobs, describe: Describe, task: Task, view: WorkspaceView, published: Published
@@ -144,10 +144,10 @@ class _Update:
 
         own = [await wait_for(look, _PROJECTION_SECONDS)] if task.job_id else []
         others = [await self._jobs.job(job_id) for job_id in job_ids if job_id != task.job_id]
-        found = [*sorted(filter(None, others), key=lambda job: job.submitted_at), *filter(None, own)]
-        if None in own or not found:
+        jobs = [*sorted(filter(None, others), key=lambda job: job.submitted_at), *filter(None, own)]
+        if None in own or not jobs:
             raise Unavailable("projection", "the projection lacks the job", "See `convoy doctor`")
-        return found
+        return jobs
 
     async def _open(self, remote: PullRequestRemote, forge: Forge, report: Description) -> None:
         assert remote.head is not None, "a forge has the repository of the branch"
@@ -159,13 +159,12 @@ class _Update:
             )
         except (BadInput, Unavailable):
             # Another job was faster, or only the reply was lost.
-            if (found := await remote.find(self._view)) is None:
+            if (existing := await remote.find(self._view)) is None:
                 raise
-            await self._edit(forge, found, report)
+            await self._edit(forge, existing, report)
             return
-        note = "the job has not succeeded, but the forge has made no draft" * (
-            report.is_draft > pull.is_draft
-        )
+        lacks_draft = report.is_draft and not pull.is_draft
+        note = "the job has not succeeded, but the forge has made no draft" if lacks_draft else ""
         self.link = replace(self.link, number=pull.number, url=pull.url, is_draft=report.is_draft, note=note)
 
     async def _edit(self, forge: Forge, pull: PullRequest, report: Description) -> None:
@@ -185,8 +184,8 @@ class _Update:
         if is_new and pull.is_draft != report.is_draft:
             try:
                 await forge.set_draft(pull, is_draft=report.is_draft)
-            except BadInput as bad:  # not every repository can have drafts
+            except BadInput as error:  # not every repository can have drafts
                 notes.append(
-                    f"it was not marked as {'a draft' if report.is_draft else 'ready'}: {bad.reason}"
+                    f"it was not marked as {'a draft' if report.is_draft else 'ready'}: {error.reason}"
                 )
         self.link = replace(self.link, is_draft=report.is_draft, note="; ".join(notes))

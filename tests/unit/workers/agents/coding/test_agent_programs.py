@@ -99,7 +99,7 @@ def test_a_missing_key_is_named(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("key", ["“sk-1”", "sk-1 sk-2", "sk-1\nsk-2"])
 def test_a_key_that_http_can_not_send_is_refused_and_not_quoted(key: str, tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="characters that no key has") as caught:
+    with pytest.raises(BadInput, match="has invalid characters") as caught:
         coding_agent(role("claude-code", program(tmp_path, "")), {"anthropic": key})
     assert "sk-1" not in str(caught.value)
 
@@ -175,7 +175,8 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
 
     async def run() -> Ended:
         async with await open_sandbox(Limits(), SandboxPolicy(find_toolchains(os.environ))) as sandbox:
-            checkout, calls = SimpleNamespace(tree=SimpleNamespace(shared=())), SimpleNamespace(failure=None)
+            checkout = SimpleNamespace(tree=SimpleNamespace(shared=()))
+            calls = SimpleNamespace(failure=None, recent_requests=[])
             agent = AgentRun(
                 program=coding_agent(own, KEYS)[0],
                 task=contexts.edit().task,

@@ -4,6 +4,7 @@ import re
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.deprecated.unmerged_paths import names_in_reason
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job.campaign.progress import Pilot
@@ -11,9 +12,10 @@ from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, TaskEvent, TaskS
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import JobMode, JobSpec
+from codeconvoy.schemas.reasons import FailsAtGate, Reason
 from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
 
-_CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst|txt))?: ")
+_CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst|txt))?\Z")
 
 
 def wants_gate(spec: JobSpec) -> bool:
@@ -83,18 +85,18 @@ def _ask_gate(step: Step, queued: Queued) -> None:
     step.commands.append(Dispatch(gate_task(step.spec.workspace, step.job.job_id, queued)))
 
 
-def check_feedback(answer: Answer, *, is_final: bool) -> str:
+def check_feedback(answer: Answer, *, is_final: bool) -> Reason:
     """Explain why the gate has sent a proposal back: to its author or, more briefly, to the job's user."""
     output = last_lines(answer.check_output, MAX_REASON_CHARS // 2) if is_final else answer.check_output
     if answer.misses_quota:
         return f"{answer.check_cause}\n{output}"
-    cause = f" {answer.check_cause}" if answer.check_cause else ""
-    return f"the check fails once this change is combined with all that has landed:{cause}\n{output}"
+    return FailsAtGate(answer.check_cause, answer.failed_tests, output)
 
 
 def conflict_advice(state: TaskState, answer: Answer) -> str:
     """Return a remedy if a task has run out of rounds over a changelog, which each change tends to edit."""
-    if not (state.task.terms.is_gated and _CHANGELOG.search(answer.reason)):
+    paths = answer.unmerged or names_in_reason(answer.reason)
+    if not (state.task.terms.is_gated and any(map(_CHANGELOG.search, paths))):
         return ""
     return "\nSet `merge=union` for the changelog in .gitattributes to keep the lines of both sides"
 

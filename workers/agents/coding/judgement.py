@@ -132,9 +132,10 @@ def _excess(collected: Collected) -> str:
     return too_many_files([edit.path for edit in collected.edits])
 
 
-def failed_check(command: str, output: str, cause: str) -> Objection:
+def failed_check(command: str, output: str, cause: str, failed_tests: Sequence[str]) -> Objection:
     message = messages.check_message(command, output, cause)
-    return Objection(f"the check fails with its edits: {cause}", message)
+    reason = f"the check fails with its edits: {cause}"
+    return Objection(reason, message, check_cause=cause, failed_tests=failed_tests)
 
 
 def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:

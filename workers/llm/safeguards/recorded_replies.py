@@ -172,7 +172,9 @@ class RecordedProvider(Provider):
         if result is not None:
             return result
         raise CallFailed(
-            Failure.TIMEOUT, f"{self.name}: another worker has sent the same request, and has no reply yet"
+            Failure.TIMEOUT,
+            "another worker has sent the same request, and has no reply yet",
+            server=self.name,
         )
 
     @asynccontextmanager

@@ -16,7 +16,14 @@ from codeconvoy.orchestrator.ui.board.pages.diff import (
     recipient_of,
 )
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.job_result import JobChanges, diff_of, read_job_changes, writer_of
+from codeconvoy.orchestrator.views.job_result import (
+    PARTLY_UNDONE,
+    WHOLLY_UNDONE,
+    JobChanges,
+    diff_of,
+    read_job_changes,
+    writer_of,
+)
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.undone import UndoneFiles, undone_files
 from codeconvoy.schemas.errors import ConvoyError
@@ -68,17 +75,20 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     files, notes = loaded or ([], changes.notes)
     diff, published = diff_section(visit, "result", files), changes.workspace.published
     may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
+    undone = {
+        member.job_id: undo
+        for member in changes.jobs
+        if (undo := undone_files(member.job_id, changes.changes))
+    }
+    if job.job_id in undone:  # the page says more about that
+        notes = [note for note in notes if note not in (PARTLY_UNDONE, WHOLLY_UNDONE)]
     return ShownResult(
         diff=diff,
         is_reading=loaded is None and not unread,
         unread=unread,
         notes=notes,
         weakening=[state for member in changes.jobs for state in JobView(member).weakening_tasks],
-        undone={
-            member.job_id: undone
-            for member in changes.jobs
-            if (undone := undone_files(member.job_id, changes.changes))
-        },
+        undone=undone,
         jobs=len(changes.jobs),
         is_settled=all(member.ended for member in changes.jobs),
         branch=changes.workspace.base.branch,

@@ -14,9 +14,9 @@ import pytest
 from codeconvoy.orchestrator.hosting.local.data_directory import fleet_process
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.reservations import socket_address
-from tests.support.fleets import until
-from tests.support.git_repos import git, repository
-from tests.support.services import jar_cache
+from tests.support.processes.fleets import until
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
 
 AGENT = """#!/bin/sh
@@ -151,6 +151,7 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert has_ended(fleet) and user.fleet() is None
 
 
+@pytest.mark.extended
 def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
     user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="red", TMUX_PANE="%1")
     [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
@@ -179,6 +180,7 @@ def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
     assert up.wait(WAIT_SECONDS) == 0 and not (user.data / "fleet.sock").exists()
 
 
+@pytest.mark.extended
 def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
     user.script("-c", CLIENT, CONVOY_LINGER_SECONDS="2")
     fleet = user.fleet()
@@ -186,6 +188,7 @@ def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(use
     assert user.published("one.txt") == "1"
 
 
+@pytest.mark.extended
 def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     assert user.type("jobs").wait(300) == 0
     fleet = user.fleet()

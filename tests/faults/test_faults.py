@@ -3,17 +3,28 @@ Redis. After each of them the job ends and nothing is lost, doubled or out of or
 """
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from signal import SIGKILL, SIGSTOP
 
 import pytest
 
-from tests.support.fault_process import Step
-from tests.support.fault_schedule import OTHER, SCALED, schedule
-from tests.support.fault_storm import Storm
-from tests.support.fault_world import HUBS, KEEPER, QUICK, ROLES, SLOTS, World, partition, paths_of, world
-from tests.support.fleets import FOLDS, READY_SECONDS, until
+from tests.support.extended import sampled
+from tests.support.processes.fault_process import Step
+from tests.support.processes.fault_schedule import OTHER, SCALED, schedule
+from tests.support.processes.fault_storm import Storm
+from tests.support.processes.fault_world import (
+    HUBS,
+    KEEPER,
+    QUICK,
+    ROLES,
+    SLOTS,
+    FaultWorld,
+    partition,
+    paths_of,
+    world,
+)
+from tests.support.processes.fleets import FOLDS, READY_SECONDS, until
 
 SEED_VARIABLE = "CONVOY_FAULT_SEED"
 STEPS = {"scribe": Step.REPLIED, "clerk": Step.WRITTEN, "editor": Step.COMMITTED, "writer": Step.STORED}
@@ -26,20 +37,20 @@ MOVED_SECONDS = 40.0
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[FaultWorld]:
     with world(tmp_path_factory.mktemp("faults"), QUICK) as started:
         yield started
 
 
 @pytest.fixture
-def here(shared: World) -> Iterator[World]:
+def here(shared: FaultWorld) -> Iterator[FaultWorld]:
     """With everything as if there had been no test before."""
     shared.calm()
     yield shared
     shared.calm()
 
 
-def test_a_worker_killed_at_any_step_has_its_tasks_done_elsewhere(here: World, tmp_path: Path) -> None:
+def test_a_worker_killed_at_any_step_has_its_tasks_done_elsewhere(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES, *(f"{role}/1" for role in ROLES))
     tasks = {role: paths_of(tmp_path.name, role, 2) for role in ROLES}
@@ -52,7 +63,9 @@ def test_a_worker_killed_at_any_step_has_its_tasks_done_elsewhere(here: World, t
     here.check_repeated(UNSTORED)
 
 
-def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(here: World, tmp_path: Path) -> None:
+def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(
+    here: FaultWorld, tmp_path: Path
+) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, KEEPER, *ROLES, *(f"{role}/1" for role in ROLES))
     # More than the slots: a zombie that goes on has tasks in its queue that others have done.
@@ -77,7 +90,7 @@ def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(here: Wo
     here.check_repeated(UNSTORED)
 
 
-def test_folds_killed_or_stopped_while_they_write(here: World, tmp_path: Path) -> None:
+def test_folds_killed_or_stopped_while_they_write(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES)
     # All sign the same lines, so that from the second on there is something for each fold to say.
@@ -113,7 +126,8 @@ def test_folds_killed_or_stopped_while_they_write(here: World, tmp_path: Path) -
     here.check()
 
 
-def test_a_schedule_of_faults_drawn_from_a_seed(here: World, tmp_path: Path) -> None:
+@pytest.mark.extended
+def test_a_schedule_of_faults_drawn_from_a_seed(here: FaultWorld, tmp_path: Path) -> None:
     seed = int(os.environ.get(SEED_VARIABLE, "1"))
     faults = schedule(seed)
     print(
@@ -128,8 +142,8 @@ def test_a_schedule_of_faults_drawn_from_a_seed(here: World, tmp_path: Path) -> 
     here.check()
 
 
-@pytest.mark.parametrize("lost", [("kafka",), ("redis",), ("kafka", "redis")], ids="+".join)
-def test_services_killed_in_the_middle_of_calls(here: World, tmp_path: Path, lost: Sequence[str]) -> None:
+@pytest.mark.parametrize("lost", sampled(["kafka+redis", "kafka", "redis"], 1))
+def test_services_killed_in_the_middle_of_calls(here: FaultWorld, tmp_path: Path, lost: str) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES[:2])
     tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 1))
@@ -138,17 +152,18 @@ def test_services_killed_in_the_middle_of_calls(here: World, tmp_path: Path, los
     job_id = here.submit(repo, tasks)
     for role in tasks:
         here.wait_called(role, SLOTS)
-    here.kill_services(*lost)
+    here.kill_services(*lost.split("+"))
     # The replies come while nothing can be committed.
     for role in tasks:
         here.gates.release(role)
     until(lambda: not here.agents(), "all calls have ended")
-    here.start_services(*lost)
+    here.start_services(*lost.split("+"))
     here.wait_end(job_id, repo, tasks)
     here.check()
 
 
-def test_a_broker_killed_in_the_middle_of_everything(here: World, tmp_path: Path) -> None:
+@pytest.mark.extended
+def test_a_broker_killed_in_the_middle_of_everything(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES[:2])
     tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 2))
@@ -162,8 +177,9 @@ def test_a_broker_killed_in_the_middle_of_everything(here: World, tmp_path: Path
     here.check()
 
 
+@pytest.mark.extended
 def test_with_the_settings_that_ship_tasks_of_a_killed_worker_soon_run_elsewhere(
-    here: World, tmp_path: Path
+    here: FaultWorld, tmp_path: Path
 ) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
-from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, JobDiff, diff_of, read_job_changes

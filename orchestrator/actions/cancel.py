@@ -3,8 +3,8 @@
 import uuid
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.actions.requests import send_command
-from codeconvoy.orchestrator.fleet.client import SOURCE, user_name, write
+from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_task, task_in

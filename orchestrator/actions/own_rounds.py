@@ -3,7 +3,7 @@
 import logging
 import uuid
 
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer

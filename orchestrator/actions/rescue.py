@@ -8,7 +8,7 @@ import msgspec
 from codeconvoy.orchestrator.actions.own_rounds import has_gate, wait_for_answer
 from codeconvoy.orchestrator.actions.publish import publish
 from codeconvoy.orchestrator.actions.resolve import ANSWER_SECONDS
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.drafts import (
     conflicted_paths,

@@ -14,7 +14,7 @@ import msgspec
 from codeconvoy.orchestrator.actions.own_rounds import wait_for_answer
 from codeconvoy.orchestrator.actions.publish import publish
 from codeconvoy.orchestrator.actions.resolutions import Choice, choose, take
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.conflict_sides import LoadedConflict, Side, purpose_of
 from codeconvoy.orchestrator.views.conflicts import OpenConflict

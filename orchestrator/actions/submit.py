@@ -13,14 +13,14 @@ import msgspec
 from opentelemetry.trace import SpanKind
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.requests import ANSWER_SECONDS, request
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.actions.send_request import ANSWER_SECONDS, request
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.plan import field_of, globs_of, named_paths, planned_tasks, unplannable
+from codeconvoy.schemas.job.beginning import field_of, globs_of, named_paths, planned_tasks, unplannable
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec, complete
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.roles import Role

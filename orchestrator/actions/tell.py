@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
-from codeconvoy.orchestrator.actions.requests import send_command
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.views.lookup import (

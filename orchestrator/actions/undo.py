@@ -5,7 +5,7 @@ from difflib import get_close_matches
 
 from codeconvoy.orchestrator.actions.own_rounds import run_task
 from codeconvoy.orchestrator.actions.publish import publish
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.answers import AnswerKind

@@ -4,8 +4,8 @@ import asyncio
 import os
 from pathlib import Path
 
-from codeconvoy.orchestrator.actions.requests import send_command
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.decisions import OpenDecision, decision_of
 from codeconvoy.schemas.commands import ApproveCommand, ProceedCommand, RejectCommand

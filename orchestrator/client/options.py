@@ -8,14 +8,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
-from codeconvoy.orchestrator.actions.project.goals import (
+from codeconvoy.orchestrator.actions.project.job_of_goals import (
     Warn,
     check_campaign,
     choose_ref,
     find_start,
     job_of_goals,
 )
-from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import IssueLink, JobSpec, PullRequestSpec

@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.tell import add_rule, tell
 from codeconvoy.orchestrator.actions.undo import Undone, undo
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage

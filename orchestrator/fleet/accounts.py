@@ -13,8 +13,8 @@ from pydantic import SecretStr
 
 from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.configured_accounts import claude_account, configured_account
-from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.coding.programs.configured_accounts import claude_account, configured_account
+from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.llm.clouds import cloud
 from codeconvoy.workers.llm.provider import key_variable
 from codeconvoy.workers.llm.providers.servers import NO_KEY, SUBSCRIPTIONS, Account, is_same_server

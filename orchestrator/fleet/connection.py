@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import tracing
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.encoding.registry import ConfluentRegistry
+from codeconvoy.schemas.encoding.schema_registry import ConfluentRegistry
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role

@@ -15,9 +15,9 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.agents.coding.program import model_of
-from codeconvoy.workers.agents.coding.subscriptions import uses_subscription, vendor_servers
 from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.coding.programs.program import model_of
+from codeconvoy.workers.coding.programs.subscriptions import uses_subscription, vendor_servers
 from codeconvoy.workers.isolation.toolchains.shared_files import read_shared_files, read_shared_variables
 from codeconvoy.workers.llm.clouds.cloud import TITLES, cloud_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price

@@ -42,7 +42,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
-from codeconvoy.workers.isolation.services.presets import service_problems
+from codeconvoy.workers.isolation.services.ready_made import service_problems
 
 DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
 """The strategies that may resolve a conflict if no person does so in time."""

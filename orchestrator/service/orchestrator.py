@@ -23,8 +23,8 @@ from codeconvoy.schemas.job_facts import FactPayload, Heartbeat, JobFact, JobSub
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import PRIORITY_HEADER
-from codeconvoy.workers.runtime.bus.limits import key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.record_limits import key_text
 from codeconvoy.workers.runtime.bus.records import decoded
 from codeconvoy.workers.runtime.bus.tracing import TRACEPARENT, Headers, carried, context_in, trace_of
 from codeconvoy.workers.runtime.projection.job_projector import JobConsumer

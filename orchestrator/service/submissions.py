@@ -25,8 +25,8 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.runtime.bus.limits import key_bytes
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.record_limits import key_bytes
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
 from codeconvoy.workers.runtime.store.reads import ReadFields
 

@@ -3,7 +3,7 @@
 import re
 
 from codeconvoy.orchestrator.views.titles import first_line
-from codeconvoy.workers.agents.coding.printed_events import ANSWER_MARK
+from codeconvoy.workers.coding.programs.printed_events import ANSWER_MARK
 
 _SHELL = re.compile(r"^\S*sh -l?c (['\"]?)(.*?)\1?$")
 _CHECKOUT = re.compile(r"(?<![\w/.])/checkout/")

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from math import ceil
 
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
-from codeconvoy.schemas.job.campaign.goals import why_unfixed
 from codeconvoy.schemas.job.campaign.progress import CountPoint, Pilot, agents_of
+from codeconvoy.schemas.job.campaign.task_goal import why_unfixed
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.problems import Problem

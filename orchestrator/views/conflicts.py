@@ -11,7 +11,7 @@ from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
-from codeconvoy.workers.runtime.projection.workspace_fields import round_field, round_in
+from codeconvoy.workers.runtime.projection.workspace_layout import round_field, round_in
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,8 +10,8 @@ from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.proposals import GIT_HEAD, IGNORED, LeftOut, Proposed
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
-from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.agents.size_limits import excess_of
+from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.merge.object_store import object_store

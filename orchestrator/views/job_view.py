@@ -30,7 +30,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.results import Overlap, PullRequestLink, Worked
-from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.workers.coding.turns.activities import RedisActivities
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.campaign.goals import describe_left
+from codeconvoy.schemas.job.campaign.task_goal import describe_left
 from codeconvoy.schemas.job.cost import has_ledger, job_cost
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.voting import ballots_of

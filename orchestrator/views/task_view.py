@@ -20,7 +20,7 @@ from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.results import Checked, Reviewed, Tested, Worked
 from codeconvoy.schemas.votes import Ballot
-from codeconvoy.workers.agents.coding.progress import Activity
+from codeconvoy.workers.coding.turns.activities import Activity
 
 
 @dataclass(frozen=True)

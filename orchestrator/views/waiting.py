@@ -21,7 +21,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.results import Checked, Found, Tested
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import GateState
-from codeconvoy.workers.agents.coding.progress import Activity
+from codeconvoy.workers.coding.turns.activities import Activity
 
 NO_WORKER_YET = "waits for a worker to start it"
 

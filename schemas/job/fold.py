@@ -16,6 +16,7 @@ reader of the log decides the same.
 from collections.abc import Callable
 
 from codeconvoy.schemas import budget
+from codeconvoy.schemas.job.beginning import on_submitted
 from codeconvoy.schemas.job.campaign.tasks import run_campaign
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.ends import end_if_over, give_up, on_close_answered
@@ -23,14 +24,13 @@ from codeconvoy.schemas.job.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import count_goal_cost, limit_agents
 from codeconvoy.schemas.job.pauses import note_running, on_paused
-from codeconvoy.schemas.job.plan import on_submitted
 from codeconvoy.schemas.job.prepare_runs import on_preparing
-from codeconvoy.schemas.job.replies import on_submission, reply
 from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.rounds import on_answered
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Command, Step
 from codeconvoy.schemas.job.stopping import count_call, stop_costly_rounds, stop_if_over_limit
+from codeconvoy.schemas.job.submission_replies import on_submission, reply
 from codeconvoy.schemas.job.talk import deliver_messages, give_up_questions
 from codeconvoy.schemas.job.task_commands import on_command
 from codeconvoy.schemas.job_facts import (

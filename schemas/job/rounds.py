@@ -5,6 +5,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.job.beginning import field_of, on_imported, on_planned, on_preflight
 from codeconvoy.schemas.job.campaign.tasks import on_found
 from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.deadlines import current
@@ -13,14 +14,13 @@ from codeconvoy.schemas.job.ends import end_by_budget
 from codeconvoy.schemas.job.escalation import can_escalate, escalate
 from codeconvoy.schemas.job.gate import check_feedback, conflict_advice
 from codeconvoy.schemas.job.parallel import is_paused, queue_paused
-from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight
 from codeconvoy.schemas.job.preflight import is_preflight
-from codeconvoy.schemas.job.replies import refuse
 from codeconvoy.schemas.job.review_held import advance_held, on_held
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step, more, strategies_for
 from codeconvoy.schemas.job.stopping import end_stopped, with_cost_stop
+from codeconvoy.schemas.job.submission_replies import refuse
 from codeconvoy.schemas.job.talk import note_missed_rules, on_asked
 from codeconvoy.schemas.job.weakening import after_failed_check, questioned, weakening_feedback
 from codeconvoy.schemas.job.work_kinds import kind_of

@@ -14,8 +14,8 @@ from confluent_kafka import Producer as KafkaClient
 from codeconvoy.schemas.errors import BusError, Fenced, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, MAX_LETTER_BYTES, partition_of
 from codeconvoy.workers.runtime.bus.kafka import reader as reader_module
-from codeconvoy.workers.runtime.bus.limits import MAX_METADATA
 from codeconvoy.workers.runtime.bus.protocol import Committed, Consumer, Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.record_limits import MAX_METADATA
 from tests.contract.bus_world import PARTITIONS, SECONDS, BusWorld, bus_with_topic, read_all, run
 from tests.contract.pool_engines import until_true
 from tests.support.worlds.group_members import Listener, Member, exactly, joined, outs, values

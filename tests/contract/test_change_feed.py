@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.hosting.local.services import LocalRedis
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalRedis
+from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from codeconvoy.workers.runtime.projection.change_feed import MAX_FIELDS, ChangeFeed, ChangeWaiters
 from tests.contract.bus_world import run
 from tests.support.waits import WAIT_SECONDS

@@ -13,7 +13,7 @@ from redis.asyncio.client import Pipeline
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import PartitionLost, Unavailable
-from codeconvoy.workers.runtime.bus.limits import key_text
+from codeconvoy.workers.runtime.bus.record_limits import key_text
 from codeconvoy.workers.runtime.engine.crash_counts import Attempt, Attempts, RedisAttempts
 from codeconvoy.workers.runtime.engine.leases import RELEASED, Lease, Leases, RedisLeases
 from codeconvoy.workers.runtime.store import reads

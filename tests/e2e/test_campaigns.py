@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.actions.requests import request
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.actions.send_request import request
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.workers.runtime.bus.protocol import Outgoing

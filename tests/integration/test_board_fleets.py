@@ -12,9 +12,9 @@ from playwright.sync_api import expect
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka, LocalRedis
 from codeconvoy.orchestrator.hosting.local.reservations import LOCK
-from codeconvoy.orchestrator.hosting.local.services import LocalKafka, LocalRedis
+from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from tests.support.processes.browser import WAIT_MS, at_terminal, chromium, inspect, opened, printed_link
 from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import ProcessFleet, until

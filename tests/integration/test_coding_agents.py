@@ -12,7 +12,7 @@ from typing import Any
 import psutil
 import pytest
 
-from codeconvoy.orchestrator.actions.requests import send_command
+from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.fleet import fleet as connected
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.views.drafts import read_draft
@@ -21,8 +21,8 @@ from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.schemas.commands import AnswerCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
-from codeconvoy.workers.agents.coding.messages import NUDGE
-from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
+from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
+from codeconvoy.workers.coding.wording.messages import NUDGE
 from codeconvoy.workers.runtime.projection.protocol import Snapshot
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import Held, editor, perform, prompts_in, results

@@ -8,7 +8,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.services import LocalKafka
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from codeconvoy.workers.agents.coding import claude_settings
+from codeconvoy.workers.coding.programs import claude_settings
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import editor
 from tests.support.models.llm_server import ModelServer

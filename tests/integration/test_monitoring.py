@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobStatus

@@ -22,7 +22,7 @@ from codeconvoy.orchestrator.admin.operations.forget import (
     look,
 )
 from codeconvoy.orchestrator.admin.operations.rebuild import Rebuilt, length, rebuild
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker
@@ -36,7 +36,7 @@ from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
-from codeconvoy.workers.runtime.projection.workspace_fields import file_field, head_field, head_in
+from codeconvoy.workers.runtime.projection.workspace_layout import file_field, head_field, head_in
 from tests.support.fakes.bus import MemoryBus
 from tests.support.samples.workspaces import edit, proposed, record
 from tests.support.waits import WAIT_SECONDS

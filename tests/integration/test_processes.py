@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.hosting.local.services import LocalRedis
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalRedis
+from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import Proposed
 from tests.support.agents.gated_agent import Gates

@@ -15,7 +15,7 @@ from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_facts import CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Failure
-from codeconvoy.workers.llm.proxy import waits
+from codeconvoy.workers.llm.proxy import call_retries as waits
 from tests.support.models.llm_server import HANG, STALL, ModelServer, Raw, document, midway, status
 from tests.support.models.llm_shapes import Said, encoded, error_event, events, failed_event, whole
 from tests.support.models.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import httpx2
 import pytest
 
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas import ids
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.runtime.bus.protocol import Outgoing

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from redis import Redis
 
-from codeconvoy.orchestrator.admin.operations.findings import Grade
+from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, unavailable
 from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
-from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.hosting.local.services import redis_answers
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import redis_answers
+from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from tests.support.processes.fleets import until
 from tests.support.waits import WAIT_SECONDS

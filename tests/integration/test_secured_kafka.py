@@ -14,7 +14,7 @@ import msgspec
 import pytest
 from confluent_kafka.admin import AclOperation  # type: ignore[attr-defined]
 
-from codeconvoy.orchestrator.admin.operations.findings import Grade
+from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.admin.operations.rights import OPERATOR, Grant
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER
 from codeconvoy.schemas.job_facts import JobStatus

@@ -13,15 +13,15 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
-from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_broker, choose_redis
-from codeconvoy.orchestrator.hosting.local.services import (
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import (
     LocalKafka,
     LocalRedis,
     kafka_answers,
     redis_answers,
 )
+from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
+from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
+from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_broker, choose_redis
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
 from codeconvoy.workers.llm.proxy.conversation import CountedRequest
@@ -39,7 +39,7 @@ NOBODY = CLOSED
 IMPORTS = (
     "import os, sys; from pathlib import Path; "
     "from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_redis; "
-    "from codeconvoy.orchestrator.hosting.local.services import LocalKafka; "
+    "from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka; "
     "paths = [Path(path) for path in sys.argv[1:]]"
 )
 

@@ -12,6 +12,7 @@ import pytest
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.rounds.others_work import OthersWork
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
@@ -19,7 +20,6 @@ from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.isolation.sandbox.session import Session
-from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork
 from tests.support.samples.git_repos import git
 from tests.support.worlds.checkout_world import CheckoutWorld
 from tests.support.worlds.task_world import a_task

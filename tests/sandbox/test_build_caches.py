@@ -8,12 +8,12 @@ import pytest
 
 from codeconvoy.workers.ecosystems.catalog import detect_kinds
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.isolation.checkouts import build_caches
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.checkouts.snapshots import read_commit
+from codeconvoy.workers.isolation.prepared import build_caches
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.snapshots.snapshots import read_commit
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations

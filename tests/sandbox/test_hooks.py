@@ -7,11 +7,11 @@ import pytest
 
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.waits import WAIT_SECONDS

@@ -11,9 +11,9 @@ from functools import cache, partial
 
 import pytest
 
-from codeconvoy.workers.isolation.checkouts import prepared
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.isolation.prepared import prepared
 from codeconvoy.workers.isolation.sandbox import opened_files
 from codeconvoy.workers.isolation.sandbox.limits import OVERLAY_FILES, Limits
 from codeconvoy.workers.isolation.sandbox.namespaces import Namespaces

@@ -10,8 +10,9 @@ import pytest
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts import prepared, prepared_cache
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
+from codeconvoy.workers.isolation.prepared import cache as prepared_cache
+from codeconvoy.workers.isolation.prepared import prepared
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.namespaces import Namespaces
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox

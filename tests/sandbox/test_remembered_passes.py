@@ -14,9 +14,9 @@ from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, read_commit
-from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, read_commit
 from codeconvoy.workers.tasks.checks import whole_check
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands import preparation

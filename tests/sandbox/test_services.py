@@ -16,7 +16,7 @@ from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.isolation.services import running as services_module
-from codeconvoy.workers.isolation.services.presets import MAX_SERVICES
+from codeconvoy.workers.isolation.services.ready_made import MAX_SERVICES
 from codeconvoy.workers.isolation.services.running import SandboxServices
 from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains

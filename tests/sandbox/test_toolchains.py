@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.admin.operations.sandbox_view import describe_view
+from codeconvoy.orchestrator.admin.operations.doctor import describe_view
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.isolation.toolchains import toolchains

@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient
 from redis import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import state_name
-from codeconvoy.orchestrator.hosting.local.services import LocalKafka, LocalRedis
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka, LocalRedis
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR

@@ -24,7 +24,7 @@ from codeconvoy.orchestrator.ui import cli
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.agents.coding.program import OWN_OPTIONS
+from codeconvoy.workers.coding.programs.program import OWN_OPTIONS
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.roles import factory, registry
 from codeconvoy.workers.runtime.engine.metrics import Families

@@ -25,7 +25,7 @@ from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import ReadAhead
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted
-from codeconvoy.workers.runtime.projection import workspace_fields
+from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
 logger = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ from pygit2.enums import FileMode
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.command import raise_if_full
-from codeconvoy.workers.git.history import find_history, keep_history, shallow_commits
+from codeconvoy.workers.git.history_cache import find_history, keep_history, shallow_commits
 from codeconvoy.workers.git.source import Local, Source, common_directory, open_source
 
 logger = logging.getLogger(__name__)

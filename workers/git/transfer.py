@@ -15,9 +15,9 @@ from typing import NamedTuple
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.push import dry_run_arguments, is_outage, push_arguments
+from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.source import FETCH, Source, common_directory
-from codeconvoy.workers.git.transport import Transport
 from codeconvoy.workers.redact import Redactor, url_secrets
 from codeconvoy.workers.token_command import RenewedToken
 

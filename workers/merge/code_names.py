@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator
 
 from tree_sitter import Language, Node, Parser
 
+from codeconvoy.workers.merge.duplicate_names import Name
 from codeconvoy.workers.merge.grammars import GRAMMARS, SOURCE
-from codeconvoy.workers.merge.names import Name
 
 _NAMES = frozenset({"identifier", "type_identifier", "package_identifier", "shorthand_property_identifier"})
 _IMPORTS = frozenset({"import_statement", "import_declaration", "use_declaration"})

@@ -5,7 +5,7 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
-from codeconvoy.workers.merge.names import Name
+from codeconvoy.workers.merge.duplicate_names import Name
 
 _IDENTITY = ("id", "name")
 """Keys that name an entry of a list."""

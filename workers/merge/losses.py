@@ -11,7 +11,7 @@ from typing import NamedTuple
 import pygit2
 from pygit2.enums import DiffOption
 
-from codeconvoy.workers.merge.names import names_in
+from codeconvoy.workers.merge.duplicate_names import names_in
 from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.source_code.charset import as_utf_8, is_binary
 

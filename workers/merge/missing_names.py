@@ -7,7 +7,7 @@ not compile.
 import re
 
 from codeconvoy.workers.merge.code_names import read_names, read_uses
-from codeconvoy.workers.merge.names import MAX_BYTES
+from codeconvoy.workers.merge.duplicate_names import MAX_BYTES
 from codeconvoy.workers.merge.sides import Sides
 
 _OWN = {"go": ("import_spec",), "java": ("import_declaration",)}

@@ -13,8 +13,8 @@ from pathlib import PurePosixPath
 from types import MappingProxyType
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.merge.duplicate_names import compiled_language, doubled_names
 from codeconvoy.workers.merge.markers import new_marker
-from codeconvoy.workers.merge.names import compiled_language, doubled_names
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.run_program import ProgramTimeout
 from codeconvoy.workers.run_ruff import CHECK_INPUT, run_ruff

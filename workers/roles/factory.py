@@ -16,9 +16,6 @@ from typing import TYPE_CHECKING, Any
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.codemod.agents import make_agent as codemod_agent
-from codeconvoy.workers.agents.coding.program import OWN_OPTIONS, AgentProgram, model_of, program_of
-from codeconvoy.workers.agents.coding.program_check import check_program
-from codeconvoy.workers.agents.coding.subscriptions import subscription_of
 from codeconvoy.workers.agents.command_agent import CommandAgent
 from codeconvoy.workers.agents.contract import Agent
 from codeconvoy.workers.agents.model.agent import ModelAgent, ignore_flaw, ignore_prompt
@@ -26,6 +23,9 @@ from codeconvoy.workers.agents.model.edit_format import EditFlaw
 from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent, ignore_switch
 from codeconvoy.workers.agents.model.repo_map import repo_map
 from codeconvoy.workers.agents.validators import Validator
+from codeconvoy.workers.coding.programs.program import OWN_OPTIONS, AgentProgram, model_of, program_of
+from codeconvoy.workers.coding.programs.program_check import check_program
+from codeconvoy.workers.coding.programs.subscriptions import subscription_of
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, server_of

@@ -2,25 +2,36 @@
 
 import os
 from collections.abc import Callable
+from typing import Protocol
 
+from redis.asyncio import Redis
+
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
-from codeconvoy.workers.agents.coding.progress import RedisActivities
-from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, RedisMaps
+from codeconvoy.workers.coding.programs.user_setup import UserSetup
+from codeconvoy.workers.coding.rounds.agent import CodingAgent
+from codeconvoy.workers.coding.rounds.agent_setup import Tools
+from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
+from codeconvoy.workers.llm.prompt_store import RedisPrompts
+from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.llm.safeguards.recorded_replies import TTL_SECONDS
+from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
-from codeconvoy.workers.roles.fleet_protocol import WorkerFleet
 from codeconvoy.workers.roles.sandboxes import preparations_of
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from codeconvoy.workers.runtime.bus.protocol import Bus, Reader
+from codeconvoy.workers.runtime.bus.tracing import Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.tasks.agents.coding.agent import CodingAgent
-from codeconvoy.workers.tasks.agents.coding.runs import Tools
+from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
 from codeconvoy.workers.tasks.agents.contexts import ContextReader
 from codeconvoy.workers.tasks.agents.executor import AgentTasks
@@ -37,7 +48,36 @@ from codeconvoy.workers.tasks.git.publish_pull_request import Describe
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merges.executor import MergeTasks
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler
+
+
+class WorkerFleet(Protocol):
+    """The settings, clients and readers of a connected fleet."""
+
+    @property
+    def settings(self) -> WorkerSettings: ...
+    @property
+    def bus(self) -> Bus: ...
+    @property
+    def codec(self) -> Codec: ...
+    @property
+    def redis(self) -> Redis: ...
+    @property
+    def redis_prefix(self) -> str: ...
+    @property
+    def credentials(self) -> Credentials: ...
+    @property
+    def redact(self) -> Redact: ...
+    @property
+    def tracing(self) -> Tracing: ...
+
+    def jobs(self) -> Jobs: ...
+    def workspaces(self, reader: Reader) -> Workspaces: ...
+    def records(self, reader: Reader) -> Records: ...
+    def files(self, workspaces: Workspaces) -> FileReader: ...
+    def writer(self, source: str, workspaces: Workspaces, waiters: ChangeWaiters) -> ProposalWriter: ...
+    def kept_prompts(self) -> RedisPrompts | None: ...
 
 
 class Handlers:

@@ -40,8 +40,8 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, NextProvider, Role, RoleKind
 from codeconvoy.schemas.topics import check_role
 from codeconvoy.workers.agents.codemod import roles as codemod
-from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
+from codeconvoy.workers.coding.programs.presets import presets
 
 ROLES_GROUP = "codeconvoy.roles"
 MAX_FILE_BYTES = 1024 * 1024

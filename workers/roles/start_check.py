@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.coding.programs.program import model_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure, key_variable, server_of
 from codeconvoy.workers.llm.providers.model_lookup import look_up

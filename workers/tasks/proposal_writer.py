@@ -17,7 +17,7 @@ from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.draft_parts import split_draft
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
-from codeconvoy.workers.runtime.projection.workspace_fields import round_field
+from codeconvoy.workers.runtime.projection.workspace_layout import round_field
 
 _PAUSES = (0.1, 1.0)
 

@@ -23,7 +23,7 @@ from codeconvoy.schemas.named_checks import (
     validate_named_checks,
 )
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.isolation.services.presets import service_problems
+from codeconvoy.workers.isolation.services.ready_made import service_problems
 
 FILE_NAME = "convoy.toml"
 MAX_BYTES = 64 * 1024

@@ -1,8 +1,8 @@
 """Runs commands without a fleet, in the sandbox that a worker with the same settings would give them."""
 
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, read_commit
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree, read_commit
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands

@@ -12,7 +12,7 @@ from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.tasks.checks.finder.runner import SandboxFinders
-from codeconvoy.workers.tasks.checks.finder.sharing import share_out
+from codeconvoy.workers.tasks.checks.finder.task_split import share_out
 
 
 @dataclass(frozen=True, slots=True)

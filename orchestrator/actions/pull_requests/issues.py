@@ -11,9 +11,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.remote_access import read_transport
 from codeconvoy.workers.git.remotes import find_target
 from codeconvoy.workers.git.source import open_source, ref_name
-from codeconvoy.workers.git.transport import read_transport
 
 MAX_ISSUE_BYTES = 100_000
 

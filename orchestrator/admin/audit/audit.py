@@ -28,9 +28,9 @@ from codeconvoy.orchestrator.admin.audit.approvals import approval_faults, needs
 from codeconvoy.orchestrator.admin.audit.commits import audit_commits
 from codeconvoy.orchestrator.admin.audit.gate import AuditedDetector
 from codeconvoy.orchestrator.admin.audit.needs import Landings
+from codeconvoy.orchestrator.admin.audit.overwritten_work import audit_undone
 from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.admin.audit.report import Check, Report
-from codeconvoy.orchestrator.admin.audit.undone import audit_undone
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.events import Entry, Event
@@ -44,7 +44,7 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.bus.dead_letter import SKIP, all_letters, skipped_points
 from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Reader, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
-from codeconvoy.workers.runtime.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.projection.fields import change_field, change_in
 from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.projector import (
@@ -55,7 +55,7 @@ from codeconvoy.workers.runtime.projection.projector import (
 )
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
-from codeconvoy.workers.runtime.projection.workspace_fields import head_field, head_in
+from codeconvoy.workers.runtime.projection.workspace_layout import head_field, head_in
 from codeconvoy.workers.runtime.store.partition_state import OFFSET, MemoryStore, StateStore
 from codeconvoy.workers.runtime.store.reads import batches
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from codeconvoy.orchestrator.admin.migration.old_records import OldCodec, OldEvent, OldFact, R
-from codeconvoy.orchestrator.admin.migration.plan import MigrationPlan, MigrationSummary
+from codeconvoy.orchestrator.admin.migration.record_plan import MigrationPlan, MigrationSummary
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.admin.operations.forget import own_groups
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.dead_letters import RETRIED_TO, DeadLetter
 from codeconvoy.schemas.encoding.codec import Codec

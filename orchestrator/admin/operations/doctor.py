@@ -6,21 +6,22 @@ Every finding that is not good has a remedy. Keys are never shown, only whether 
 import asyncio
 import os
 import shutil
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
+from itertools import groupby
+from os.path import basename, dirname
 from pathlib import Path
 
 from codeconvoy.orchestrator.admin.operations.broker_health import diagnose_broker
-from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, bad, good
+from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, bad, good
 from codeconvoy.orchestrator.admin.operations.model_health import (
     call_models,
     diagnose_models,
     diagnose_servers,
 )
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
-from codeconvoy.orchestrator.admin.operations.sandbox_view import describe_view
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
     credentials_of,
@@ -32,7 +33,11 @@ from codeconvoy.orchestrator.fleet.connection import (
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.isolation.sandbox.bubblewrap import system_files
+from codeconvoy.workers.isolation.sandbox.host_view import interpreter_directories
 from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
+from codeconvoy.workers.isolation.toolchains.programs import outermost
+from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.sandboxes import toolchains_of
 from codeconvoy.workers.run_program import run_program
@@ -42,6 +47,42 @@ GIT_AT_LEAST = (2, 31)
 LITTLE_DISK = 1024**3
 """Bytes that should be free where repositories are mirrored."""
 PROGRAM_SECONDS = 10.0
+
+
+def describe_view(toolchains: Toolchains) -> Iterator[Finding]:
+    """Yield one finding for each kind of thing that sandboxes get, without values or logins."""
+    web = toolchains.web
+    paths = outermost((*system_files(), *interpreter_directories(), *toolchains.paths))
+    lists = {
+        "PATH": toolchains.environment("~agent")["PATH"].split(":"),
+        "read-only": ["/usr", *_by_folder(paths)],
+        "shown empty": toolchains.hidden,
+        "copied into checkouts, where agents can read them": [
+            f"{file.source} as {file.name}" if file.name else file.source for file in toolchains.shared_files
+        ],
+        "variables": sorted(toolchains.variables),
+        "settings, without logins": [f"~/{path}" for path in toolchains.settings_files],
+        "mirrors": [
+            f"{mirror} (the worker adds its login)" if mirror.authorization else str(mirror)
+            for mirror in web.mirrors
+        ],
+        "proxies": [
+            f"{url.rpartition('@')[2]} for {scheme}" for scheme, url in web.proxies.items() if scheme != "no"
+        ],
+        "certificates": web.certificates,
+    }
+    for title, entries in lists.items():
+        if entries:
+            yield good("toolchains", f"{title}: {', '.join(entries)}")
+    for cause, remedy in toolchains.problems:
+        yield Finding("toolchains", Grade.NOTE, cause, remedy)
+
+
+def _by_folder(paths: Iterable[str]) -> Iterator[str]:
+    """Write the paths of one folder as a shell would: `/opt/jdk/{bin,lib}`."""
+    for folder, group in groupby(sorted(paths, key=dirname), key=dirname):
+        first, *others = group
+        yield f"{folder.rstrip('/')}/{{{','.join(map(basename, (first, *others)))}}}" if others else first
 
 
 async def examine(

@@ -27,7 +27,7 @@ from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProject
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
-from codeconvoy.workers.runtime.projection.workspace_fields import FORGOTTEN, forgotten_field, head_field
+from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN, forgotten_field, head_field
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore, RedisStore, Write, load_live_marks
 
 ATTEMPTS = 5

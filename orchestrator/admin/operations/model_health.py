@@ -12,13 +12,13 @@ from dataclasses import replace
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, ModelState, bad, good
+from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, ModelState, bad, good
 from codeconvoy.orchestrator.fleet.connection import Connection
 from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.coding.programs.program import model_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import Call, CallFailed, Credentials, Failure, Message, server_of
 from codeconvoy.workers.llm.providers.dialect import Dialect

@@ -20,7 +20,7 @@ from codeconvoy.workers.runtime.bus.dead_letter import skipped_points
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
-from codeconvoy.workers.runtime.projection.workspace_fields import FORGOTTEN
+from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN
 from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET
 
 ATTEMPTS = 200

@@ -7,7 +7,7 @@ from typing import Any
 from redis.asyncio import Redis
 from redis.exceptions import NoPermissionError, RedisError
 
-from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, bad, good
+from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, bad, good
 from codeconvoy.orchestrator.fleet.redis_client import (
     check_redis,
     open_redis,

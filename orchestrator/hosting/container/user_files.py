@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.isolation.toolchains.shared_files import split_entry
 from codeconvoy.workers.isolation.toolchains.toolchains import CERTIFICATE_VARIABLES

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, LOGS, is_fleets_own, make_private
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.git.source import mirror_of, remove_mirror
-from codeconvoy.workers.isolation.checkouts.prepared_cache import RESULT_NAME, PreparedCache
+from codeconvoy.workers.isolation.prepared.cache import RESULT_NAME, PreparedCache
 from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over, scratch_directories
 from codeconvoy.workers.tasks.checks.commands.passes import remove_passes
 

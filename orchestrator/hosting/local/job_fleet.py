@@ -50,7 +50,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT
-from codeconvoy.workers.agents.coding.subscriptions import NOTICE, warn_of_login
+from codeconvoy.workers.coding.programs.subscriptions import NOTICE, warn_of_login
 
 _NAMED_DIFFERENCES = 8
 MOCK_WARNING = (

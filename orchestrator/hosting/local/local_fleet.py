@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.fleet.connection import (
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.data_directory import locked_data
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalRedis, end_services_left_over
 from codeconvoy.orchestrator.hosting.local.outages import KAFKA, REDIS
 from codeconvoy.orchestrator.hosting.local.service_choice import (
     Force,
@@ -26,7 +27,6 @@ from codeconvoy.orchestrator.hosting.local.service_choice import (
     choose_redis,
 )
 from codeconvoy.orchestrator.hosting.local.service_keeper import keeping
-from codeconvoy.orchestrator.hosting.local.services import LocalRedis, end_services_left_over
 from codeconvoy.orchestrator.hosting.local.supervisor import Service
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.schemas.errors import Unavailable

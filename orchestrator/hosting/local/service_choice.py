@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import Literal, Protocol
 
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary, system_redis_binary
-from codeconvoy.orchestrator.hosting.local.services import (
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import (
     DockerKafka,
     DockerRedis,
     EmbeddedKafka,
@@ -21,6 +20,7 @@ from codeconvoy.orchestrator.hosting.local.services import (
     redis_answers,
     require_java,
 )
+from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary, system_redis_binary
 from codeconvoy.schemas.errors import Unavailable
 
 Force = Literal["", "embedded", "kafka"]

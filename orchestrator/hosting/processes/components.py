@@ -27,8 +27,8 @@ from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.agents.coding.subscriptions import check_subscription
 from codeconvoy.workers.backoff import pause_after, sleep_unless
+from codeconvoy.workers.coding.programs.subscriptions import check_subscription
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
 from codeconvoy.workers.llm.metrics import ModelMetrics

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from codeconvoy.orchestrator.ui.board.address import BoardOptions
+from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 
 STOP_SECONDS = 15.0
 

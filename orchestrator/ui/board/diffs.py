@@ -9,6 +9,7 @@ from itertools import groupby
 
 from markupsafe import Markup
 
+from codeconvoy.orchestrator.ui.board.display_text import redacted_lines, spelled_out
 from codeconvoy.orchestrator.ui.board.highlighting import (
     Ranges,
     Tokens,
@@ -17,7 +18,6 @@ from codeconvoy.orchestrator.ui.board.highlighting import (
     language_of,
     lex,
 )
-from codeconvoy.orchestrator.ui.board.text import redacted_lines, spelled_out
 from codeconvoy.orchestrator.ui.board.visit import Paged
 from codeconvoy.workers.redact import Redact
 

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from codeconvoy.orchestrator.ui.board.address import BoardOptions
+from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 
 HEADERS: Mapping[str, str] = {
     "Content-Security-Policy": (

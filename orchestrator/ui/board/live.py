@@ -14,9 +14,9 @@ from dataclasses import dataclass
 import msgspec
 from aiohttp import web
 
+from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetAccess, ProjectionOffsets
 from codeconvoy.orchestrator.ui.board.rendering import Renderer, digest_of
-from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.workers.backoff import sleep_unless

@@ -18,14 +18,14 @@ from aiohttp.typedefs import Handler
 from codeconvoy.orchestrator.fleet.connection import find_redactor
 from codeconvoy.orchestrator.ui.board import actions
 from codeconvoy.orchestrator.ui.board.actions import Action
-from codeconvoy.orchestrator.ui.board.address import BoardOptions
+from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetAccess, scoped
 from codeconvoy.orchestrator.ui.board.forms import read_form
 from codeconvoy.orchestrator.ui.board.guard import HEADERS, Guard
+from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 from codeconvoy.orchestrator.ui.board.live import LivePage, Rendered, describe
 from codeconvoy.orchestrator.ui.board.pages import change, conflict, file, job, new_job, overview, task
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
-from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable

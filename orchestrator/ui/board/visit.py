@@ -6,8 +6,8 @@ from typing import Any, TypeVar
 
 from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.ui.board.address import BoardOptions
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession, ProjectionOffsets
+from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState

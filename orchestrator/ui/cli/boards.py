@@ -4,14 +4,14 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.ui.board.address import (
+from codeconvoy.orchestrator.ui.board.background import in_background
+from codeconvoy.orchestrator.ui.board.listening import (
     BoardLink,
     allow_job,
     announced,
     announced_link,
     listening,
 )
-from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.urls import job_url
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note
 from codeconvoy.schemas.job_spec import JobSpec

@@ -5,7 +5,7 @@ import re
 import shlex
 from collections.abc import Sequence
 
-from codeconvoy.orchestrator.actions.project.goals import check_goal_texts
+from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.command_table import EVERYDAY
 from codeconvoy.schemas.errors import BadInput

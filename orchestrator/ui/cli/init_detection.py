@@ -10,8 +10,8 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import stderr
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.services.presets import preset_of
+from codeconvoy.workers.isolation.services.ready_made import preset_of
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.hooks.managers import MANAGERS
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS

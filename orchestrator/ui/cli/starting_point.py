@@ -4,8 +4,8 @@ import os
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
-from codeconvoy.orchestrator.actions.project.goals import StartingPoint, find_start
-from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, find_start
+from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import print_note, stderr
 

@@ -23,7 +23,11 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
-from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events, lasting_notices, verbose_events
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
+    everyday_events,
+    lasting_notices,
+    verbose_events,
+)
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.as_json import gate_json, job_json

@@ -12,7 +12,7 @@ from mcp.server.mcpserver.exceptions import ToolError
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
 from codeconvoy.orchestrator.fleet.connection import find_redactor
 from codeconvoy.orchestrator.ui.mcp.delegate import Delegate
-from codeconvoy.orchestrator.ui.mcp.results import ToolResults
+from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 
 CALL_SECONDS = 48.0

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.actions.delegation import (
     key_of_job,
 )
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
-from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
 from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
 from codeconvoy.orchestrator.client.launches import Launch, Launches

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings, load_se
 from codeconvoy.orchestrator.hosting.local.reservations import has_fleet
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
-from codeconvoy.workers.agents.coding.configured_accounts import OAUTH_TOKEN, OWN_OAUTH_TOKEN
+from codeconvoy.workers.coding.programs.configured_accounts import OAUTH_TOKEN, OWN_OAUTH_TOKEN
 from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.run_program import run_program
 

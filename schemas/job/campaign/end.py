@@ -4,7 +4,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.findings import count_silenced
 from codeconvoy.schemas.job.campaign.finder import finder_of
-from codeconvoy.schemas.job.campaign.goals import count_of, describe_left, why_unfixed
+from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left, why_unfixed
 from codeconvoy.schemas.job.campaign.tasks import demand_of, why_stopped
 from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.step import Step

@@ -11,7 +11,6 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.campaign_records import Demand, Share, ShareAttempt
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.campaign.finder import finder_of
-from codeconvoy.schemas.job.campaign.goals import count_of, goal_of
 from codeconvoy.schemas.job.campaign.progress import (
     Campaign,
     CountPoint,
@@ -20,6 +19,7 @@ from codeconvoy.schemas.job.campaign.progress import (
     agents_of,
     with_point,
 )
+from codeconvoy.schemas.job.campaign.task_goal import count_of, goal_of
 from codeconvoy.schemas.job.stages import GOAL
 from codeconvoy.schemas.job.state import RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step

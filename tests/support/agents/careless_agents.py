@@ -19,10 +19,12 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Terms, Unmerged
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.agents.coding.presets import presets
-from codeconvoy.workers.agents.coding.printed_events import Progress
-from codeconvoy.workers.agents.coding.run import AgentRun
-from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.coding.rounds.editing import EditRound
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.detector.answers import merge_task_of
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
@@ -30,8 +32,6 @@ from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.redact import PATTERN_REDACTOR
-from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
-from codeconvoy.workers.tasks.agents.coding.editing import EditRound
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.merges.executor import MergeTasks
 from tests.support.agents import contexts

@@ -13,8 +13,8 @@ from random import Random
 
 from codeconvoy.schemas.errors import BusError, Fenced, Refused, Unavailable
 from codeconvoy.schemas.topics import MAX_MESSAGE_BYTES, murmur2
-from codeconvoy.workers.runtime.bus.limits import key_bytes
 from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.record_limits import key_bytes
 
 Offsets = Mapping[TopicPartition, Committed]
 

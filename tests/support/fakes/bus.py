@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError
-from codeconvoy.workers.runtime.bus.limits import check_limits
 from codeconvoy.workers.runtime.bus.protocol import (
     Bus,
     Outgoing,
@@ -22,6 +21,7 @@ from codeconvoy.workers.runtime.bus.protocol import (
     Record,
     TopicPartition,
 )
+from codeconvoy.workers.runtime.bus.record_limits import check_limits
 from tests.support.fakes.broker import MemoryBroker, no_answer
 from tests.support.fakes.consumer import (
     MemoryConsumer,

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError, Fenced
-from codeconvoy.workers.runtime.bus.limits import check_limits
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
     Consumer,
@@ -15,6 +14,7 @@ from codeconvoy.workers.runtime.bus.protocol import (
     Record,
     TopicPartition,
 )
+from codeconvoy.workers.runtime.bus.record_limits import check_limits
 from tests.support.fakes.broker import ConsumerGroup, MemoryBroker, no_answer
 
 YieldPoint = Callable[[str], Awaitable[None]]

@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 
 from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.workers.agents.coding.messages import INTERRUPTED
+from codeconvoy.workers.coding.wording.messages import INTERRUPTED
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import DONE, perform, prompts_in, results
 from tests.support.models.billing_model import BillingModel

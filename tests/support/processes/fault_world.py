@@ -20,8 +20,8 @@ import psutil
 
 from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.hosting.local.services import LocalKafka, LocalRedis
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka, LocalRedis
+from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.topics import Topics, file_key, partition_of

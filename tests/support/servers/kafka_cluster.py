@@ -12,7 +12,7 @@ from confluent_kafka.admin import AdminClient
 
 from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.services import LocalKafka
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka
 from tests.support.processes.fleets import until
 from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS

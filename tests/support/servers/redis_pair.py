@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from redis import Redis
 
 from codeconvoy.orchestrator.hosting.local.daemons import free_ports
-from codeconvoy.orchestrator.hosting.local.services import redis_answers
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import redis_answers
 from tests.soak.proxy import forward
 from tests.support.processes.fault_world import own_redis
 from tests.support.processes.fleets import until

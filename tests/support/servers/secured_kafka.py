@@ -20,7 +20,7 @@ from confluent_kafka.admin import (  # type: ignore[attr-defined]
 
 from codeconvoy.orchestrator.admin.operations.rights import Grant
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.services import LocalKafka
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka
 from tests.support.processes.fleets import until
 from tests.support.servers.services import jar_cache, java_classpath
 from tests.support.waits import WAIT_SECONDS

@@ -14,13 +14,17 @@ import redis
 
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.programs import JAVA_AT_LEAST, embedded_redis_binary, find_java
-from codeconvoy.orchestrator.hosting.local.services import (
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import (
     LocalKafka,
     LocalRedis,
     docker_answers,
     kafka_answers,
     redis_answers,
+)
+from codeconvoy.orchestrator.hosting.local.server_programs import (
+    JAVA_AT_LEAST,
+    embedded_redis_binary,
+    find_java,
 )
 from codeconvoy.schemas.errors import Unavailable
 

@@ -9,8 +9,8 @@ from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, FindWork, ImportWork, PublishWork, Task
 from codeconvoy.workers.tasks.checks.finder.census import Census
-from codeconvoy.workers.tasks.checks.finder.listing import ProblemList
-from codeconvoy.workers.tasks.checks.finder.sharing import answer_demand
+from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
+from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
 from tests.support.worlds.job_world import JobWorld, spec
 
 

@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.proposals import LeftOut
+from codeconvoy.workers.coding.rounds.drafts import collect_unfinished
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
-from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox

@@ -22,9 +22,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.submissions import SubmissionAnswer
-from codeconvoy.workers.agents.coding.presets import presets
-from codeconvoy.workers.agents.coding.program import OWN_OPTIONS
 from codeconvoy.workers.agents.command_agent import ProgramAnswer
+from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.coding.programs.program import OWN_OPTIONS
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.roles.registry import load_roles
 from tests.support.pages import PAGES, ROOT, Block, anchors, blocks, check_command, commands, inline

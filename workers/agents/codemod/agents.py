@@ -11,9 +11,9 @@ from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.agents.codemod.characterise import characterise
+from codeconvoy.workers.agents.codemod.parsed_source import RuleSet, Unparsable, is_python, parse
 from codeconvoy.workers.agents.codemod.review import Regression, problems
 from codeconvoy.workers.agents.codemod.ruff_rules import RuffRules
-from codeconvoy.workers.agents.codemod.source import RuleSet, Unparsable, is_python, parse
 from codeconvoy.workers.agents.codemod.tidy_rules import TidyRules
 from codeconvoy.workers.agents.contract import Agent, Answer, Context, Edits, FileEdit, Vote
 from codeconvoy.workers.runtime.projection.protocol import SeenFile

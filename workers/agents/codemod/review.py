@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from codeconvoy.workers.agents.codemod.parsed_source import Unparsable, is_empty, is_python, parse
 from codeconvoy.workers.agents.codemod.public_names import Kind, PublicName, surface
 from codeconvoy.workers.agents.codemod.ruff_rules import RuffFinding, RuffRules, findings
-from codeconvoy.workers.agents.codemod.source import Unparsable, is_empty, is_python, parse
 
 _LINT = frozenset({"E9", "F"})
 _UNTIDY = frozenset({"F401", "F541", "F841", "F842"})

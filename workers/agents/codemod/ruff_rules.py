@@ -8,7 +8,7 @@ import msgspec
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.agents.codemod.source import Rewrite
+from codeconvoy.workers.agents.codemod.parsed_source import Rewrite
 from codeconvoy.workers.run_program import ProgramTimeout
 from codeconvoy.workers.run_ruff import CHECK_INPUT, RUFF_SECONDS, run_ruff_async
 

@@ -7,7 +7,7 @@ false positives, but no false negatives.
 import ast
 from collections.abc import Iterator, Sequence
 
-from codeconvoy.workers.agents.codemod.source import Unparsable, parse
+from codeconvoy.workers.agents.codemod.parsed_source import Unparsable, parse
 
 _OPERANDS = {
     ast.If: "test",

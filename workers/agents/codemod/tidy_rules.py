@@ -7,7 +7,7 @@ a rule may find something.
 import asyncio
 from collections.abc import Collection
 
-from codeconvoy.workers.agents.codemod.source import Rewrite
+from codeconvoy.workers.agents.codemod.parsed_source import Rewrite
 from codeconvoy.workers.agents.codemod.tidy_candidates import may_be_tidied
 
 

@@ -12,7 +12,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.forge.api import ForgeRefusal, skipping
-from codeconvoy.workers.git.forge.common import (
+from codeconvoy.workers.git.forge.github_and_gitea import (
     PostJson,
     PullJson,
     RestForge,

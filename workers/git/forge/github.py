@@ -12,7 +12,13 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.git.forge.api import SECONDARY_LIMIT_SECONDS, SERVICE, ForgeRefusal, skipping
-from codeconvoy.workers.git.forge.common import PostJson, PullJson, RestForge, ReviewJson, summaries_of
+from codeconvoy.workers.git.forge.github_and_gitea import (
+    PostJson,
+    PullJson,
+    RestForge,
+    ReviewJson,
+    summaries_of,
+)
 from codeconvoy.workers.git.forge.github_checks import GitHubChecks
 from codeconvoy.workers.git.forge.protocol import (
     CodeLocation,

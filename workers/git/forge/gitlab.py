@@ -11,7 +11,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
-from codeconvoy.workers.git.forge.common import has_bot_name
+from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_pipelines import PipelineJson, PipelineReader, script_output
 from codeconvoy.workers.git.forge.protocol import (
     CodeLocation,

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Self
+from urllib.parse import urlsplit
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.workers.git.forge.address import Address, ssh_destination
 from codeconvoy.workers.git.forge.protocol import RepositoryName
+from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.transfer import GitLogin, GitServer
-from codeconvoy.workers.git.transport import Transport
 from codeconvoy.workers.run_program import run_program
 from codeconvoy.workers.token_command import CACHE_SECONDS, RenewedToken, command_token
 
@@ -35,6 +35,41 @@ _TOKEN = re.compile(r"[!-~]+")
 
 HostName = Callable[[str], str]
 """Returns the host that ssh connects to for `[user@]host`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Address:
+    """The parts of a URL, or of `user@host:path`."""
+
+    scheme: str
+    host: str
+    port: int | None
+    path: str
+
+    @classmethod
+    def of(cls, url: str) -> Self:
+        """Split a URL. Raises `ValueError` if its host or its port is invalid."""
+        parts = urlsplit(url if "://" in url else "ssh://" + url.replace(":", "/", 1))
+        port = None if parts.port == {"https": 443, "http": 80}.get(parts.scheme) else parts.port
+        return cls(parts.scheme, parts.hostname or "", port, parts.path.strip("/"))
+
+    @property
+    def is_web(self) -> bool:
+        return self.scheme in ("http", "https")
+
+    @property
+    def authority(self) -> str:
+        """The host, and the port unless it is the default."""
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"{host}:{self.port}" if self.port else host
+
+
+def ssh_destination(url: str) -> str:
+    """Return the `[user@]host` that git gives to ssh; empty for another protocol. ssh's aliases have case."""
+    if "://" not in url:
+        return url.partition(":")[0]
+    parts = urlsplit(url)
+    return parts.netloc.removesuffix(f":{parts.port}") if "ssh" in parts.scheme else ""
 
 
 class ForgeKind(StrEnum):

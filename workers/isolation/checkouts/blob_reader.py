@@ -6,12 +6,12 @@ from functools import cached_property
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.workers.git.attributes import FILE_NAME
-from codeconvoy.workers.isolation.checkouts.conversions import LFS, Conversions
-from codeconvoy.workers.isolation.checkouts.ignored import MAX_RULES_BYTES
 from codeconvoy.workers.isolation.checkouts.listing import Listing
-from codeconvoy.workers.isolation.checkouts.names import stays_inside
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.snapshots.conversions import LFS, Conversions
+from codeconvoy.workers.isolation.snapshots.ignored import MAX_RULES_BYTES
+from codeconvoy.workers.isolation.snapshots.path_rules import stays_inside
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 
 
 class BlobReader:

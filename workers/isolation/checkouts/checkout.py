@@ -14,11 +14,11 @@ from codeconvoy.workers.isolation.checkouts.moving import Moved, Mover, Newer
 from codeconvoy.workers.isolation.checkouts.overlay import Overlay
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles, updating
 from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS
 from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
 
 
 class Checkout:

@@ -9,16 +9,16 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed, StoredResult
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.draft_rebase import (
+from codeconvoy.workers.isolation.checkouts.overlay import Overlay
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner
+from codeconvoy.workers.isolation.snapshots.draft_rebase import (
     Rebased,
     cherry_pick,
     rebase_draft,
     with_known_files,
 )
-from codeconvoy.workers.isolation.checkouts.overlay import Overlay
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
 

@@ -15,11 +15,11 @@ from codeconvoy.workers.isolation.checkouts.blob_reader import BlobReader
 from codeconvoy.workers.isolation.checkouts.listing import Listing
 from codeconvoy.workers.isolation.checkouts.own_commits import OwnCommits
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import UnreadableCheckout
-from codeconvoy.workers.isolation.checkouts.shared_objects import WORK_BRANCH
-from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles
 from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS
 from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.snapshots.shared_objects import WORK_BRANCH
+from codeconvoy.workers.isolation.snapshots.update import FileChange
 
 TOO_LARGE = f"all edits together are over {MAX_PROPOSAL_BYTES} bytes"
 

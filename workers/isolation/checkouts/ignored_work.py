@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.checkouts.ignored import IgnoreRules
-from codeconvoy.workers.isolation.checkouts.names import parents_of
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles
 from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.snapshots.ignored import IgnoreRules
+from codeconvoy.workers.isolation.snapshots.path_rules import parents_of
 
 MAX_FOLDER_ENTRIES = 500
 """An ignored folder with more entries was filled by a tool."""

@@ -15,12 +15,12 @@ from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.paths import MAX_PATH_BYTES
-from codeconvoy.workers.isolation.checkouts.file_table import FileTable
-from codeconvoy.workers.isolation.checkouts.git_index import IndexChanges, read_index
-from codeconvoy.workers.isolation.checkouts.ignored import MAX_RULES_BYTES, IgnoreRules
-from codeconvoy.workers.isolation.checkouts.names import parents_of
 from codeconvoy.workers.isolation.checkouts.overlay import Overlay
 from codeconvoy.workers.isolation.sandbox.directory import Directory, read_at
+from codeconvoy.workers.isolation.snapshots.file_table import FileTable
+from codeconvoy.workers.isolation.snapshots.git_index import IndexChanges, read_index
+from codeconvoy.workers.isolation.snapshots.ignored import MAX_RULES_BYTES, IgnoreRules
+from codeconvoy.workers.isolation.snapshots.path_rules import parents_of
 
 MAX_FILES = 500_000
 """Limit on the files in one checkout, including ignored files that must be examined."""

@@ -9,19 +9,19 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from codeconvoy.workers.isolation.checkouts.collecting import Differences, find_edits
-from codeconvoy.workers.isolation.checkouts.git_directory import (
-    current_branch,
-    make_submodule,
-    move_repository,
-)
 from codeconvoy.workers.isolation.checkouts.listing import Listing
 from codeconvoy.workers.isolation.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.isolation.checkouts.replacement import replace_files
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import UnreadableCheckout
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import FileChange, Move, plan_move, with_edits
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles, updating
 from codeconvoy.workers.isolation.sandbox.directory import Directory, set_owner
+from codeconvoy.workers.isolation.snapshots.git_directory import (
+    current_branch,
+    make_submodule,
+    move_repository,
+)
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import FileChange, Move, plan_move, with_edits
 
 _ATTEMPTS = 3
 """Attempts to move while the program changes the same files."""

@@ -6,12 +6,12 @@ import os
 from collections.abc import Iterable
 
 from codeconvoy.schemas.events import Entry, Mode
-from codeconvoy.workers.isolation.checkouts.layers import Layer
-from codeconvoy.workers.isolation.checkouts.prepared import Prepared
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.prepared.prepared import Prepared
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.opened_files import OpenedFiles
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.isolation.snapshots.layers import Layer
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 
 logger = logging.getLogger(__name__)
 

@@ -11,10 +11,10 @@ from typing import NamedTuple
 import pygit2
 
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.isolation.checkouts.git_directory import current_branch, detached_head
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner, UnreadableCheckout
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.snapshots.git_directory import current_branch, detached_head
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 
 _GIT_SECONDS = 60.0
 MAX_COMMITS = 100

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterable
 
 from codeconvoy.schemas.events import Mode
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile, place_files
 from codeconvoy.workers.redact import HOLDS_TOKEN, MARK, OUT_OF_GIT, find_tokens, spellings
 

@@ -18,7 +18,7 @@ from codeconvoy.workers.git.trees import GIT_MODES
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.own_commits import CommitGraph
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import UnreadableCheckout
-from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.merge.object_store import ObjectStore, object_store
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.isolation.sandbox.host_view import HostView
-from codeconvoy.workers.isolation.sandbox.launcher import plan as places
-from codeconvoy.workers.isolation.sandbox.launcher.plan import STAGE
+from codeconvoy.workers.isolation.sandbox.launcher import places
+from codeconvoy.workers.isolation.sandbox.launcher.places import STAGE
 from codeconvoy.workers.isolation.toolchains.programs import SYSTEM, matching
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.isolation.sandbox.launcher.child import counts_processes_by_namespace
-from codeconvoy.workers.isolation.sandbox.launcher.plan import NOBODY, SOCKETS, write_setting
+from codeconvoy.workers.isolation.sandbox.launcher.places import NOBODY, SOCKETS, write_setting
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 OPEN_SECONDS = 60.0

@@ -35,9 +35,9 @@ from codeconvoy.workers.isolation.sandbox.bubblewrap import (
 )
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.host_view import view_of
-from codeconvoy.workers.isolation.sandbox.launcher import plan as places
+from codeconvoy.workers.isolation.sandbox.launcher import places
 from codeconvoy.workers.isolation.sandbox.launcher.launch_plan import LaunchPlan
-from codeconvoy.workers.isolation.sandbox.launcher.plan import STAGE, WRITABLE
+from codeconvoy.workers.isolation.sandbox.launcher.places import STAGE, WRITABLE
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.namespaces import IMPORT_LAUNCHER, Namespaces, open_namespaces
 from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy

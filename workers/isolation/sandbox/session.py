@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 
 import psutil
 
-from codeconvoy.workers.isolation.sandbox.launcher.usage import descendants
+from codeconvoy.workers.isolation.sandbox.launcher.process_usage import descendants
 
 MAX_LINE_BYTES = 32 * 1024**2
 """`Session.lines` cuts longer lines to this length."""

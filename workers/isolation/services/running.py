@@ -16,7 +16,7 @@ from codeconvoy.workers.isolation.sandbox.bubblewrap import ACCOUNTS
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.isolation.sandbox.session import Session
-from codeconvoy.workers.isolation.services.presets import resolve, variables_of
+from codeconvoy.workers.isolation.services.ready_made import resolve, variables_of
 from codeconvoy.workers.isolation.toolchains.shared_files import place_files
 
 READY_SECONDS = 120.0

@@ -23,6 +23,7 @@ from codeconvoy.workers.llm.provider import Call, CallFailed, Forwarded, Origin,
 from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.llm.providers.dialect import is_limit_too_high
 from codeconvoy.workers.llm.providers.usage_limits import reported_limit_seconds
+from codeconvoy.workers.llm.proxy.call_retries import WAIT_SECONDS, Report, Waits
 from codeconvoy.workers.llm.proxy.conversation import (
     Conversation,
     CountedRequest,
@@ -33,14 +34,13 @@ from codeconvoy.workers.llm.proxy.conversation import (
     system_of,
 )
 from codeconvoy.workers.llm.proxy.endpoints import ProxyRequest, read_request
-from codeconvoy.workers.llm.proxy.identity import Identities
 from codeconvoy.workers.llm.proxy.models import Models
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
 from codeconvoy.workers.llm.proxy.refusals import invalid, is_final, not_found, refusal_of
 from codeconvoy.workers.llm.proxy.request_body import thinking_budget
+from codeconvoy.workers.llm.proxy.request_identity import Identities
 from codeconvoy.workers.llm.proxy.server_tools import may_grow, web_tools, without_search
-from codeconvoy.workers.llm.proxy.waits import WAIT_SECONDS, Report, Waits
 from codeconvoy.workers.llm.safeguards.worst_case import LEAST_OUTPUT_TOKENS
 from codeconvoy.workers.llm.usage import Surcharges, percent_of, total
 

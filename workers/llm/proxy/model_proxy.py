@@ -14,9 +14,9 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.agent_calls import CLOSE_SECONDS, AgentCalls
+from codeconvoy.workers.llm.proxy.call_retries import Report
 from codeconvoy.workers.llm.proxy.models import Models
 from codeconvoy.workers.llm.proxy.pause import Pause
-from codeconvoy.workers.llm.proxy.waits import Report
 from codeconvoy.workers.llm.safeguards.chain import Chain
 
 MAX_BODY_BYTES = 32 * 2**20

@@ -9,7 +9,7 @@ from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.provider import Origin, Provider, server_of
 from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.conversation import COUNTS, CountedRequest
-from codeconvoy.workers.llm.proxy.forwarding import IDLE_SECONDS, ForwardingProvider
+from codeconvoy.workers.llm.proxy.upstream import IDLE_SECONDS, ForwardingProvider
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.llm.safeguards.cost_log import CallCost
 from codeconvoy.workers.redact import Redactor

@@ -7,8 +7,8 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import SAFE_RULES, MergeRule
+from codeconvoy.workers.merge.duplicate_names import format_of
 from codeconvoy.workers.merge.lock_files import is_lock_file
-from codeconvoy.workers.merge.names import format_of
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.items import Unmergeable, pick
 from codeconvoy.workers.merge.structural.languages import SYNTAXES

@@ -11,6 +11,7 @@ from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural import hazards
 from codeconvoy.workers.merge.structural.claims import check_claims
+from codeconvoy.workers.merge.structural.edit_rules import rules_for
 from codeconvoy.workers.merge.structural.items import (
     BASE,
     OURS,
@@ -26,7 +27,6 @@ from codeconvoy.workers.merge.structural.languages import Syntax
 from codeconvoy.workers.merge.structural.layout import ListWriter
 from codeconvoy.workers.merge.structural.matching import match
 from codeconvoy.workers.merge.structural.prose import merge_docstring, merge_prose, prose_rules
-from codeconvoy.workers.merge.structural.rules import rules_for
 from codeconvoy.workers.merge.structural.sequences import combine
 from codeconvoy.workers.merge.structural.syntax import (
     ATTRIBUTE,

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Protocol
 from redis.asyncio import Redis
 from typing_extensions import override
 
-from codeconvoy.workers.runtime.bus.limits import key_bytes, key_text
+from codeconvoy.workers.runtime.bus.record_limits import key_bytes, key_text
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 KEEP_SECONDS = 86_400

@@ -8,8 +8,8 @@ from functools import partial
 from codeconvoy.schemas.errors import Refused, TooLarge, Unavailable, Undecodable
 from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.runtime.bus.limits import check_limits
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.record_limits import check_limits
 from codeconvoy.workers.runtime.bus.tracing import carried, context_in
 from codeconvoy.workers.runtime.engine.committer import Committer
 from codeconvoy.workers.runtime.engine.context import EngineContext

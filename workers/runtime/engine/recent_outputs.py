@@ -7,8 +7,8 @@ import msgspec
 
 from codeconvoy.schemas import decoding
 from codeconvoy.workers.runtime.bus.dead_letter import HEADER
-from codeconvoy.workers.runtime.bus.limits import key_bytes, key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.record_limits import key_bytes, key_text
 
 PREFIX = "!sent:"
 """The prefix of the numbered fields that hold recent outputs."""

@@ -12,7 +12,7 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import decoded
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
-from codeconvoy.workers.runtime.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.projection.projector import Silent
 from codeconvoy.workers.runtime.store.reads import ReadFields
 

@@ -10,7 +10,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.workers.runtime.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import Fields, StoredFields
 from codeconvoy.workers.runtime.store.reads import ReadFields

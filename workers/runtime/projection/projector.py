@@ -25,7 +25,7 @@ from codeconvoy.workers.runtime.engine.fold_consumer import (
     Wanted,
     not_loaded,
 )
-from codeconvoy.workers.runtime.projection import workspace_fields
+from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from codeconvoy.workers.runtime.projection.fields import (
     Stored,
     change_field,
@@ -34,7 +34,7 @@ from codeconvoy.workers.runtime.projection.fields import (
     version_field,
 )
 from codeconvoy.workers.runtime.projection.protocol import Change
-from codeconvoy.workers.runtime.projection.workspace_fields import file_field, round_field
+from codeconvoy.workers.runtime.projection.workspace_layout import file_field, round_field
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
 WORKSPACES, RESULTS = "workspaces", "results"

@@ -12,7 +12,7 @@ from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.workspace.landing import RequiredKeys
 from codeconvoy.schemas.workspace.state import File, Round, Workspace
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
-from codeconvoy.workers.runtime.projection import workspace_fields as ws
+from codeconvoy.workers.runtime.projection import workspace_layout as ws
 from codeconvoy.workers.runtime.projection.contents import Contents
 from codeconvoy.workers.runtime.projection.fields import change_field, change_in, version_field, version_in
 from codeconvoy.workers.runtime.projection.protocol import (

@@ -23,7 +23,7 @@ from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, Workspaces
-from codeconvoy.workers.runtime.projection.workspace_fields import file_field
+from codeconvoy.workers.runtime.projection.workspace_layout import file_field
 from codeconvoy.workers.tasks.agents.concurrent_work import read_earlier_start, record_rework
 from codeconvoy.workers.tasks.agents.contexts import ContextReader, reviewer_context
 from codeconvoy.workers.tasks.agents.executor import TaskAgent

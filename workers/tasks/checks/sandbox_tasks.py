@@ -21,10 +21,10 @@ from codeconvoy.schemas.tasks import CheckWork, FindWork, RunWork, Task, TrialWo
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkouts import file_change
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import with_edits
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.scratch import remove_left_over
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import with_edits
 from codeconvoy.workers.tasks.checks.blame import Blame, investigate
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
@@ -32,7 +32,7 @@ from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Pre
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.finder.runner import Finders
-from codeconvoy.workers.tasks.checks.finder.sharing import answer_demand
+from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import (

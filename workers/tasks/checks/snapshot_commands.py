@@ -15,12 +15,12 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, NoSandbox, ServiceFailed
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest
-from codeconvoy.workers.isolation.checkouts.prepared import Prepared
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.prepared.inputs import digest
+from codeconvoy.workers.isolation.prepared.prepared import Prepared
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS, Limits
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, Stdio
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.causes import shorten
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome

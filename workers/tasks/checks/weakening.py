@@ -15,8 +15,8 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.git.trailers import one_line
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.judge import Judgement, judge_files

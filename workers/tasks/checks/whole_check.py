@@ -9,7 +9,7 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.named_checks import (
     check_commands,
 )
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.causes import describe_failed
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest, combine
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end_of

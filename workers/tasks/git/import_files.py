@@ -1,12 +1,13 @@
 """Begins a job: finds its workspace, and puts the files that it works on onto the log."""
 
 import asyncio
+import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Entry, Mode
-from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.globs import literal_glob, matches, may_match_below
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Carried, Proposed
@@ -37,9 +38,36 @@ from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceVi
 from codeconvoy.workers.tasks.git.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git.enter_for_pull_request import enter_for_pull_request
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace
-from codeconvoy.workers.tasks.git.protected_links import linked_globs
 from codeconvoy.workers.tasks.git.pull_request_remote import open_remote
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess, files_after
+
+MAX_HOPS = 40
+"""Links in a row that Linux follows."""
+
+
+def linked_globs(protect: Sequence[str], links: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the further globs that keep what is read at the protected paths as it is.
+
+    `links` maps each symbolic link of the repository to its target.
+    """
+    targets, passed, latest = dict[str, None](), dict[str, None](), protect
+    for _ in range(MAX_HOPS):
+        reached = []
+        for link, target in links.items():
+            path = posixpath.normpath(posixpath.join(posixpath.dirname(link), target))
+            if path.partition("/")[0] in ("", ".", ".."):
+                continue
+            for glob in latest:
+                if matches([glob], link):
+                    reached.append(literal_glob(path))
+                elif may_match_below([glob], link):
+                    passed[literal_glob(link)] = None
+                    below = glob.strip("/").split("/")[link.count("/") + 1 :]
+                    reached.append("/".join((literal_glob(path), *below)))
+        if not (latest := [glob for glob in dict.fromkeys(reached) if glob not in targets]):
+            break
+        targets |= dict.fromkeys(latest)
+    return tuple(targets | passed)
 
 
 async def import_files(

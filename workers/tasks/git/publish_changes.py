@@ -7,6 +7,7 @@ from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 
 import msgspec
+import pygit2
 
 from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
 from codeconvoy.schemas.events import Entry
@@ -14,14 +15,13 @@ from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Published
 from codeconvoy.schemas.tasks import PublishWork, Task
-from codeconvoy.workers.git.incoming import Lineage, contains
+from codeconvoy.workers.git.incoming import Lineage, contains, walk
 from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_checked_out, move_branch
 from codeconvoy.workers.git.source import Remote, Source, ref_tip
 from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.tasks.git.checked_changes import awaits_check, commit_of, last_publishable
 from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.git.write_changes import how_to_get, write_changes
@@ -30,6 +30,42 @@ _TRIES = 5
 """Publications that others may overtake before the task is put off."""
 
 logger = logging.getLogger(__name__)
+
+
+def last_publishable(view: WorkspaceView, lineage: Lineage, number: int, pushed: str | None) -> int | None:
+    """Return the change up to which the branch is written; None if it must stay as it is.
+
+    `number` is the last change on the branch. `pushed` is its tip, if a person has put it there.
+    """
+    green = view.gate.green
+    if green is None or green == view.changes:
+        return view.changes
+    passed = [change for change in lineage.after(number) if change.number <= green]
+    if pushed is not None and all(change.commit != pushed for change in passed):
+        # The new tip must descend from the push. With the files of `green`, it would erase its edits.
+        return None
+    return max(number, green)
+
+
+def awaits_check(view: WorkspaceView, lineage: Lineage, published: int, wanted: int) -> bool:
+    """Return whether only an unchecked head keeps a wanted change or a person's commit off the branch."""
+    if view.gate.green is None or view.changes in (view.gate.green, view.gate.red):
+        return False
+    is_held = published < max(wanted, view.gate.green)
+    return is_held or any(change.commit for change in lineage.after(published))
+
+
+def commit_of(repo: pygit2.Repository, lineage: Lineage, tip: str, number: int) -> str:
+    """Return the commit on a branch whose files are exactly those of a snapshot; empty if there is none."""
+    if number == 0:
+        return lineage.base
+    own = (
+        str(commit.id) for commit in walk(repo, tip, [lineage.base]) if lineage.number_of(commit) == number
+    )
+    commit = next(own, "") if number > lineage.rewritten else ""
+    # Commits go on top of a person's rewrite of the branch, even if that was taken in later.
+    later = (change.commit for change in lineage.after(number) if change.taken_from)
+    return "" if not commit or any(contains(repo, commit, other) for other in later) else commit
 
 
 async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork) -> Proposed:

@@ -15,10 +15,10 @@ from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullReques
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.publish import branch_tip, move_branch
+from codeconvoy.workers.git.remote_access import read_transport
 from codeconvoy.workers.git.remotes import PullRequestTarget, find_target, without_login
 from codeconvoy.workers.git.source import Local, Source
 from codeconvoy.workers.git.transfer import GitServer
-from codeconvoy.workers.git.transport import read_transport
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 

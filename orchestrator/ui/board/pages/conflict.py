@@ -6,9 +6,9 @@ from functools import partial
 
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.ui.board.diffs import file_diff
+from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, diff_section
-from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.orchestrator.views.conflict_sides import (
     LoadedConflict,

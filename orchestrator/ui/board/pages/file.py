@@ -7,8 +7,8 @@ from itertools import groupby
 from markupsafe import Markup
 
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.ui.board.display_text import redacted_lines, spelled_out
 from codeconvoy.orchestrator.ui.board.highlighting import as_html, language_of, lex
-from codeconvoy.orchestrator.ui.board.text import redacted_lines, spelled_out
 from codeconvoy.orchestrator.ui.board.visit import NotFound, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.history.history import (
     causes_of,

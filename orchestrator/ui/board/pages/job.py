@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from codeconvoy.orchestrator.ui.board.axis import TimeAxis
 from codeconvoy.orchestrator.ui.board.curve import curve_of
-from codeconvoy.orchestrator.ui.board.pages.lanes import TimelineLane, lanes_of, read_lanes, read_view
+from codeconvoy.orchestrator.ui.board.pages.job_lanes import TimelineLane, lanes_of, read_lanes, read_view
 from codeconvoy.orchestrator.ui.board.pages.result import read_result
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from codeconvoy.orchestrator.actions.project.goals import read_project
+from codeconvoy.orchestrator.actions.project.job_of_goals import read_project
 from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.forms import Form
-from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
 from codeconvoy.orchestrator.views.able_roles import why_roles_cannot_run
 from codeconvoy.schemas.errors import BadInput

@@ -5,10 +5,10 @@ from dataclasses import replace
 from functools import partial
 
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, file_diff, split_diff
+from codeconvoy.orchestrator.ui.board.display_text import terminal_text
 from codeconvoy.orchestrator.ui.board.pages.change import read_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
-from codeconvoy.orchestrator.ui.board.pages.lanes import read_lane, read_view
-from codeconvoy.orchestrator.ui.board.text import terminal_text
+from codeconvoy.orchestrator.ui.board.pages.job_lanes import read_lane, read_view
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import is_rescued
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution

@@ -30,7 +30,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.isolation.checkouts.prepared_cache import PreparedCache
+from codeconvoy.workers.isolation.prepared.cache import PreparedCache
 from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over
 
 

@@ -39,8 +39,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.ecosystems.catalog import default_inputs, detect_kinds
 from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Reporting
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse

@@ -13,7 +13,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.admin.migration.migrate import Migration
 from codeconvoy.orchestrator.admin.migration.old_records import OldCodec
-from codeconvoy.orchestrator.admin.migration.plan import MigrationSummary
+from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
 from codeconvoy.orchestrator.fleet.connection import connect, find_connection, kafka_settings, read_connection
 from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes, remember_migration
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.hosting.local.local_fleet import bring_up, only_her
 from codeconvoy.orchestrator.hosting.local.reservations import stop_lingering
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stderr, stdout
-from codeconvoy.schemas.encoding.registry import ConfluentRegistry
+from codeconvoy.schemas.encoding.schema_registry import ConfluentRegistry
 from codeconvoy.schemas.errors import BadInput
 
 

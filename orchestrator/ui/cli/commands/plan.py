@@ -23,8 +23,8 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
+from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
-from codeconvoy.orchestrator.ui.cli.running import run_spec
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState

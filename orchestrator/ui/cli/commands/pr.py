@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.actions.pull_requests.fixes import (
     plan_fix,
     read_work,
 )
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
@@ -37,7 +37,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.pr_options import AllowCiOption, TrustOption
-from codeconvoy.orchestrator.ui.cli.running import run_spec
+from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus

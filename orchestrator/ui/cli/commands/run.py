@@ -27,10 +27,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
+from codeconvoy.orchestrator.ui.cli.run_job import run_spec, submit_detached
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, spec_of_arguments
-from codeconvoy.orchestrator.ui.cli.running import run_spec, submit_detached
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
-from codeconvoy.schemas.job.campaign.goals import title_of
+from codeconvoy.schemas.job.campaign.task_goal import title_of
 
 PATHS_SHOWN = 20
 JobFile = Annotated[Path, typer.Argument(metavar="JOB.yaml", help="The job file.", show_default=False)]

@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     join,
     linger_left,
 )
-from codeconvoy.orchestrator.ui.board.address import announced_link
+from codeconvoy.orchestrator.ui.board.listening import announced_link
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.notifications import notifications_of
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
-from codeconvoy.orchestrator.ui.cli.terminal.requests import requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.goals import goals_of

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     terminal_control,
 )
-from codeconvoy.orchestrator.ui.cli.running import run_continuation
+from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.schemas.errors import BadInput
 
 Recipient = Annotated[

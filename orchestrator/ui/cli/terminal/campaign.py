@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.cost import cents
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.campaign.goals import count_of, describe_left
+from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left
 
 SHOWN = 10
 """The resisting problems, and the silenced places, that a summary names."""

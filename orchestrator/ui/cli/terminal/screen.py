@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_flaky, describe_red
-from codeconvoy.orchestrator.ui.cli.terminal.requests import request_lines, requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_lines, requests_of
 from codeconvoy.orchestrator.views.cost import cents, spending
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView
 from codeconvoy.orchestrator.views.job_view import JobView

@@ -55,7 +55,7 @@ from codeconvoy.schemas.tasks import (
     Task,
     TrialWork,
 )
-from codeconvoy.workers.runtime.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection import job_layout as job_states
 from tests.support.worlds.job_world import JOB, JobWorld, cast, spec
 
 FILES = ("a.py", "b.py")

@@ -13,7 +13,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.agents.coding.progress import Activity
+from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.agents.agent_rounds import Agent
 
 

@@ -14,8 +14,8 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import server_lines
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
-from codeconvoy.workers.agents.coding import claude_settings
-from codeconvoy.workers.agents.coding.subscriptions import Subscription, check_subscription
+from codeconvoy.workers.coding.programs import claude_settings
+from codeconvoy.workers.coding.programs.subscriptions import Subscription, check_subscription
 from codeconvoy.workers.llm.provider import CallFailed
 from codeconvoy.workers.roles.factory import check_declared, coding_agent, open_provider
 from tests.support.models.accounts import reached

@@ -11,8 +11,8 @@ import trustme
 
 from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.agents.coding import codex_accounts
-from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.coding.programs import codex_accounts
+from codeconvoy.workers.coding.programs.program import model_of
 from codeconvoy.workers.llm.clouds import credentials
 from codeconvoy.workers.llm.prices import budget_price
 from codeconvoy.workers.llm.provider import CallFailed, Failure

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.job_file.plans import job_file_text, to_be_planned
 from codeconvoy.orchestrator.service.submissions import read_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import CODING_AGENT_SECONDS, Budget, JobSpec, OnMove, TaskSpec
-from codeconvoy.workers.agents.coding.plan_format import parse_plan
+from codeconvoy.workers.coding.wording.plan_format import parse_plan
 from codeconvoy.workers.roles.registry import load_roles
 
 

@@ -22,7 +22,7 @@ from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from codeconvoy.workers.runtime.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection import job_layout as job_states
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 CODEC, TOPICS = Codec.create(), Topics()

@@ -14,15 +14,15 @@ from codeconvoy.orchestrator.service.submissions import MAX_KEY_BYTES, Submissio
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.replies import MAX_WAITING
 from codeconvoy.schemas.job.step import AnswerSubmission, Command
+from codeconvoy.schemas.job.submission_replies import MAX_WAITING
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.submissions import MAX_CHARS, answer_to
 from codeconvoy.schemas.topics import MAX_MESSAGE_BYTES, MAX_RECORD_BYTES, Topics
 from codeconvoy.workers.roles.registry import load_roles
-from codeconvoy.workers.runtime.bus.limits import key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.record_limits import key_text
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 CODEC, TOPICS, ROLES = Codec.create(), Topics(), load_roles()

@@ -8,7 +8,7 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.workspace.state import GateState, QueueEntry
-from codeconvoy.workers.agents.coding.progress import Activity
+from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 

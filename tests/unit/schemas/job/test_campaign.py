@@ -29,7 +29,7 @@ from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import EditWork, FindWork, ImportWork
-from codeconvoy.workers.runtime.projection.job_fields import dump
+from codeconvoy.workers.runtime.projection.job_layout import dump
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import JobWorld, cast
 

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
-from codeconvoy.orchestrator.ui.cli.terminal.requests import request_of_decision
+from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_decision
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.earlier_votes import MAX_EARLIER_VOTES

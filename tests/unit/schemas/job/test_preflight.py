@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.orchestrator.ui.cli.terminal.events import notices
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import notices
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec

@@ -1,6 +1,6 @@
 """A job shows when and why `prepare` runs."""
 
-from codeconvoy.orchestrator.ui.cli.terminal.events import notices
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import notices
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.job.prepare_runs import KEPT_RUNS
 from codeconvoy.schemas.job_facts import TaskDelayed

@@ -4,9 +4,9 @@ import pytest
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.forge.hosts import find_host
+from codeconvoy.workers.git.remote_access import Transport, read_transport
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.git.transfer import GitServer
-from codeconvoy.workers.git.transport import Transport, read_transport
 from tests.support.samples.git_repos import git, repository
 from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.merge.names import names_in
+from codeconvoy.workers.merge.duplicate_names import names_in
 from codeconvoy.workers.merge.standalone import MergeResult, merge_files
 
 FILES = {

@@ -370,7 +370,7 @@ def test_a_failed_merge_names_its_files() -> None:
 
 def test_a_failed_check_names_its_tests_without_secrets() -> None:
     test = "test_a[ghp_aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dE3fG5]"
-    world = World(Agent(_raises(CheckStillFails("why", f"{test} failed", [test, "b", "c", "d"]))))
+    world = CrashingWorker(Agent(_raises(CheckStillFails("why", f"{test} failed", [test, "b", "c", "d"]))))
     asyncio.run(world.do(a_task(EditWork())))
     void = world.log.records[-1].payload
     assert void.check_cause.startswith("test_a[") and "aB3dE5" not in repr(void)

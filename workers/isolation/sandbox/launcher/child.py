@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from .launch_plan import LaunchPlan
-from .plan import (
+from .places import (
     BIND,
     CHECKOUT,
     MEMORY,

@@ -8,7 +8,7 @@ If RENAMES is 1, nothing is mounted unless `renames` works here.
 import os
 import sys
 
-from .plan import MEMORY, NODEV, NOSUID, STAGE, STRICTATIME, SetUpError, call, libc, mount, send_descriptors
+from .places import MEMORY, NODEV, NOSUID, STAGE, STRICTATIME, SetUpError, call, libc, mount, send_descriptors
 from .rename_filter import pause_renames
 
 

@@ -20,8 +20,8 @@ from typing import NoReturn
 
 from .child import start
 from .launch_plan import LaunchPlan
-from .plan import SetUpError, libc, write_setting
-from .usage import descendants, measure
+from .places import SetUpError, libc, write_setting
+from .process_usage import descendants, measure
 
 INTERRUPTS = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: signal.SIGTERM}
 """Maps a signal to this process to the signal that the command's process group gets."""

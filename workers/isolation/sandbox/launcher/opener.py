@@ -11,7 +11,7 @@ import os
 import struct
 import sys
 
-from .plan import (
+from .places import (
     LIBRARY,
     MEMORY,
     NEW_MOUNTS,

@@ -4,7 +4,7 @@ import ctypes
 import os
 import struct
 
-from .plan import SetUpError, call, libc
+from .places import SetUpError, call, libc
 
 _SECCOMP, _RENAMEAT, RENAMEAT2, *RENAME = (
     (317, 264, 316, 82) if os.uname().machine == "x86_64" else (277, 38, 276)

@@ -16,7 +16,7 @@ import stat
 import struct
 from collections.abc import Callable, Sequence
 
-from .plan import call, libc
+from .places import call, libc
 from .rename_filter import RENAME, RENAMEAT2, pause_renames
 
 _RECEIVE, _SEND, _IS_VALID, _CONTINUE = 0xC0502100, 0xC0182101, 0x40082102, 1

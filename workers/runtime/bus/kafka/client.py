@@ -22,8 +22,8 @@ from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_expone
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.topics import MAX_LETTER_BYTES, PARTITIONER
 from codeconvoy.workers.runtime.bus.kafka.retriable import UNANSWERED, is_retriable
-from codeconvoy.workers.runtime.bus.limits import key_text
 from codeconvoy.workers.runtime.bus.protocol import Committed, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.record_limits import key_text
 
 T = TypeVar("T")
 Settings = dict[str, Any]

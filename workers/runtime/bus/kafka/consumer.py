@@ -31,7 +31,6 @@ from codeconvoy.workers.runtime.bus.kafka.client import (
 from codeconvoy.workers.runtime.bus.kafka.member_state import MemberState
 from codeconvoy.workers.runtime.bus.kafka.rebalances import Rebalances
 from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
-from codeconvoy.workers.runtime.bus.limits import check_limits
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
     Consumer,
@@ -39,6 +38,7 @@ from codeconvoy.workers.runtime.bus.protocol import (
     Record,
     TopicPartition,
 )
+from codeconvoy.workers.runtime.bus.record_limits import check_limits
 
 _SLICE_SECONDS, _IDLE_SLICE_SECONDS = 0.02, 0.5
 """The shortest and the longest wait for a record. It can't be interrupted, so other requests wait, too."""

@@ -20,8 +20,8 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError, ConvoyError, Refused
 from codeconvoy.workers.runtime.bus.kafka.client import Complaints, Settings, find_leaders
-from codeconvoy.workers.runtime.bus.limits import check_limits, key_bytes
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
+from codeconvoy.workers.runtime.bus.record_limits import check_limits, key_bytes
 
 _ANY_PARTITION = -1
 _POLL_SECONDS = 0.1

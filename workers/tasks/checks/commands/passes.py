@@ -21,8 +21,8 @@ import msgspec
 import pygit2
 
 from codeconvoy.schemas import decoding
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest, history_of
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.prepared.inputs import digest, history_of
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
 VALID_SECONDS = 3600

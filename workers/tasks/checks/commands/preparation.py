@@ -12,15 +12,15 @@ from pathlib import Path
 from codeconvoy.schemas.errors import AgentError, DownloadFailed
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.ecosystems.failures import NO_VERSIONS, transient_failure
-from codeconvoy.workers.isolation.checkouts.build_caches import WarmStart
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import (
+from codeconvoy.workers.isolation.prepared.build_caches import WarmStart
+from codeconvoy.workers.isolation.prepared.cache import PreparedCache
+from codeconvoy.workers.isolation.prepared.inputs import (
     digest,
     name_differences,
     select_inputs,
     versions,
 )
-from codeconvoy.workers.isolation.checkouts.prepare_writes import WriteFinder
-from codeconvoy.workers.isolation.checkouts.prepared import (
+from codeconvoy.workers.isolation.prepared.prepared import (
     INPUTS,
     OUTPUT,
     Manifest,
@@ -28,13 +28,13 @@ from codeconvoy.workers.isolation.checkouts.prepared import (
     measure,
     store_files,
 )
-from codeconvoy.workers.isolation.checkouts.prepared_cache import PreparedCache
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.prepared.writes import WriteFinder
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
-from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
+from codeconvoy.workers.isolation.sandbox.launcher.places import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
 from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.causes import find_cause, shorten
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for

@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.services import Services
-from codeconvoy.workers.isolation.checkouts.prepared import Prepared
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.prepared.prepared import Prepared
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, Stdio, open_sandbox
 from codeconvoy.workers.isolation.services.running import SandboxServices
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.causes import find_cause
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end_of
 

@@ -6,7 +6,7 @@ from hashlib import blake2b
 from typing import NamedTuple
 
 from codeconvoy.schemas.problems import Problem
-from codeconvoy.workers.tasks.checks.finder.listing import ProblemList
+from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
 
 _DIGEST_BITS = 52
 """Every reader of JSON keeps such a number exactly."""

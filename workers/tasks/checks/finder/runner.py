@@ -13,15 +13,15 @@ from typing_extensions import override
 from codeconvoy.schemas.campaign_records import MAX_PROBLEMS, Finder
 from codeconvoy.schemas.errors import Unavailable, UnreadableFinder
 from codeconvoy.schemas.excerpts import last_lines
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.finder.census import Census
-from codeconvoy.workers.tasks.checks.finder.listing import FinderRun, named_reports, read_listing
+from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, named_reports, read_listing
 from codeconvoy.workers.tasks.checks.finder.rewritten import rewritten_files
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 

@@ -3,10 +3,10 @@
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from codeconvoy.schemas.job.campaign.goals import count_of
+from codeconvoy.schemas.job.campaign.task_goal import count_of
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.tasks.checks.finder.census import Census, Counted
-from codeconvoy.workers.tasks.checks.finder.listing import is_syntax_error
+from codeconvoy.workers.tasks.checks.finder.listed_problems import is_syntax_error
 
 MAX_SHOWN = 30
 _HIDES = "with this change the finder stops early, so it hides problems:"

@@ -14,9 +14,9 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.named_checks import (
     shell_line,
 )
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.commands.junit import argument_for

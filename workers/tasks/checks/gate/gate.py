@@ -6,7 +6,7 @@ it may die at any moment, and two of them may serve one workspace.
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -22,12 +22,11 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.tasks.checks.commands.causes import NAMED_TESTS, describe_failed, shorten
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.gate.bursts import burst_wait
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
 from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
@@ -51,6 +50,24 @@ BATCH_SIZE = 8
 """The most proposals in a stack, unless more checks than that run at once."""
 MAX_REMEMBERED = 64
 """Workspaces whose runs a worker remembers."""
+
+
+SHARE, MAX_GAP_SECONDS = 0.15, 3.0
+"""Proposals belong to one burst if they are at most this share of a check apart, and at most this time."""
+
+
+def burst_wait(queued_at: Iterable[int], now: int, check_seconds: float) -> float:
+    """Return the seconds until a burst is over; 0 if there is none. Times are in milliseconds.
+
+    A proposal that comes alone never waits. One that just misses a run would wait for all of it, and then
+    need its own.
+    """
+    gap = min(SHARE * check_seconds, MAX_GAP_SECONDS)
+    match sorted(queued_at)[-2:]:
+        case [before, last] if (last - before) / 1000 < gap:
+            return min(gap, max(0.0, gap - (now - last) / 1000))  # the author's clock may be ahead
+        case _:
+            return 0.0
 
 
 class Gate:

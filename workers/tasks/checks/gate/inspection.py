@@ -15,8 +15,8 @@ from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.causes import find_failed_tests
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport

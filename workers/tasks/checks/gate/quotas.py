@@ -17,8 +17,8 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckFailed
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.results import Worked
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.runner import Finders

@@ -16,10 +16,10 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.tasks.checks.blame import Blame, investigate
 from codeconvoy.workers.tasks.checks.commands.causes import shorten
 from codeconvoy.workers.tasks.checks.commands.preparation import PrepareFailed, outcome_of_prepare

@@ -13,8 +13,8 @@ from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.ecosystems.failures import error_lines
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
+from codeconvoy.workers.isolation.sandbox.launcher.places import CHECKOUT
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.toolchains.programs import matching
 from codeconvoy.workers.isolation.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome

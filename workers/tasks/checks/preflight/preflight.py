@@ -11,7 +11,7 @@ from codeconvoy.schemas.named_checks import (
 )
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.causes import shorten
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite

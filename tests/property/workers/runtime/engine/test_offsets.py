@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from codeconvoy.workers.runtime.bus.limits import MAX_METADATA
 from codeconvoy.workers.runtime.bus.protocol import Committed
+from codeconvoy.workers.runtime.bus.record_limits import MAX_METADATA
 from codeconvoy.workers.runtime.engine.done_offsets import MAX_SPAN, Offsets, decode, encode
 
 OFFSETS = st.integers(0, 10**12)

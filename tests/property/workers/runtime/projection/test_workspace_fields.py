@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from codeconvoy.schemas.workspace.landing import fold, required_keys
 from codeconvoy.schemas.workspace.state import NO_FILE, NO_ROUND, OPEN, Workspace
-from codeconvoy.workers.runtime.projection import workspace_fields
+from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from tests.support.samples.proposal_logs import logs
 from tests.support.samples.workspaces import ProposalLog
 

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from codeconvoy.orchestrator.actions.project.working_tree import WorkingTree
+from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
 from codeconvoy.schemas.errors import BadInput
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 

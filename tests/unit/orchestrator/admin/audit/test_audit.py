@@ -18,7 +18,7 @@ from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.protocol import Change
-from codeconvoy.workers.runtime.projection.workspace_fields import file_field
+from codeconvoy.workers.runtime.projection.workspace_layout import file_field
 from codeconvoy.workers.runtime.store.partition_state import Write
 from tests.support.samples.git_repos import repository
 from tests.support.samples.workspaces import edit, entry, proposed

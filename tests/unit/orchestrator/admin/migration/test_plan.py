@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.admin.migration.old_records import (
     OldPatch,
     OldPayload,
 )
-from codeconvoy.orchestrator.admin.migration.plan import MigrationPlan
+from codeconvoy.orchestrator.admin.migration.record_plan import MigrationPlan
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine
 from codeconvoy.orchestrator.hosting.container.image import build_context, image_tag
 from codeconvoy.orchestrator.hosting.container.launcher import DATA, plan_container
 from codeconvoy.orchestrator.hosting.container.user_files import HOME, UserFiles, find_user_files
-from codeconvoy.orchestrator.ui.board.address import listening
+from codeconvoy.orchestrator.ui.board.listening import listening
 from codeconvoy.schemas.errors import BadInput
 from tests.support.pages import ROOT
 from tests.support.waits import WAIT_SECONDS
@@ -236,7 +236,7 @@ def test_the_image_has_this_version_with_java_and_valkey():
 
 
 def test_a_board_takes_a_published_port(monkeypatch, tmp_path):
-    monkeypatch.setattr("codeconvoy.orchestrator.ui.board.address._ANY_ADDRESS", ("127.0.0.2",))
+    monkeypatch.setattr("codeconvoy.orchestrator.ui.board.listening._ANY_ADDRESS", ("127.0.0.2",))
     with listening(Settings(data=tmp_path)) as one, listening(Settings(data=tmp_path)) as other:
         ports = [board.listener.getsockname()[1] for board in (one, other)]
         settings = Settings(data=tmp_path, published_ports=ports)

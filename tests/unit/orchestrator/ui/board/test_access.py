@@ -11,8 +11,8 @@ from contextlib import contextmanager
 import pytest
 
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.ui.board.address import LINK_FILE, announced, announced_link, listening
 from codeconvoy.orchestrator.ui.board.background import in_background
+from codeconvoy.orchestrator.ui.board.listening import LINK_FILE, announced, announced_link, listening
 from codeconvoy.orchestrator.ui.board.server import ACTIONS, VIEWS
 from tests.support.processes.command_line import Command
 from tests.support.servers.ports import CLOSED

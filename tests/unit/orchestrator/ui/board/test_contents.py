@@ -3,9 +3,9 @@
 import pytest
 
 from codeconvoy.orchestrator.ui.board.diffs import MAX_FILE_LINES, MAX_PAGE_LINES, fold_diffs, split_diff
+from codeconvoy.orchestrator.ui.board.display_text import displayed, redacted_lines
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content
-from codeconvoy.orchestrator.ui.board.text import displayed, redacted_lines
 from codeconvoy.orchestrator.views.conflict_sides import LoadedConflict
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.merge.object_store import file_entry

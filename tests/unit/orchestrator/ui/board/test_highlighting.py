@@ -5,7 +5,7 @@ from html.parser import HTMLParser
 import pytest
 
 from codeconvoy.orchestrator.ui.board.diffs import file_diff, fold_diffs
-from codeconvoy.orchestrator.ui.board.markdown import MAX_RENDERED_CHARS, render_markdown
+from codeconvoy.orchestrator.ui.board.rendering import MAX_RENDERED_CHARS, render_markdown
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 

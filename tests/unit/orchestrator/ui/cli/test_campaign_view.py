@@ -1,6 +1,6 @@
 """A campaign in the terminal."""
 
-from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.goals import goals_of

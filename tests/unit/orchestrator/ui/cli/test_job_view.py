@@ -8,7 +8,7 @@ import pytest
 
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.ui.cli.commands.tasks import TaskFilter
-from codeconvoy.orchestrator.ui.cli.terminal.events import verbose_events
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import verbose_events
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.as_json import job_json
@@ -23,7 +23,7 @@ from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSub
 from codeconvoy.schemas.job_spec import Budget, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, TestWork
-from codeconvoy.workers.agents.coding.progress import Activity
+from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 

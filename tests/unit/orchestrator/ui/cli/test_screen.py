@@ -15,7 +15,7 @@ from rich.console import Console
 
 from codeconvoy.orchestrator.ui.cli.common import stderr, stdout
 from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
-from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
@@ -29,7 +29,7 @@ from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Asked, Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from codeconvoy.schemas.workspace.state import GateState
-from codeconvoy.workers.agents.coding.progress import Activity
+from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 SNAPSHOTS = Path(__file__).parents[4] / "data" / "screens"

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from codeconvoy.orchestrator.ui.mcp.results import ToolResults
+from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.goals import GoalState
 from codeconvoy.orchestrator.views.job_report import GoalReport, OpenQuestion, report_of

@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.forge.hosts import find_host
-from codeconvoy.workers.git.transport import Transport
+from codeconvoy.workers.git.remote_access import Transport
 
 ALL = {
     "GH_TOKEN": "cloud",

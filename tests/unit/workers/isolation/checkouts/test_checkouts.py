@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.agents.coding.judgement import objection_to
-from codeconvoy.workers.agents.coding.printed_events import Progress
-from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.rounds.judgement import objection_to
+from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collected
-from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.isolation.sandbox.content_file import ContentFile
+from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.redact import HOLDS_TOKEN
 from tests.support.agents import contexts
 from tests.support.samples.git_repos import commit, git, repository

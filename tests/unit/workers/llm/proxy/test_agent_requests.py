@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.workers.llm.proxy.conversation import Conversation, CountedRequest, messages_of, parts_of
-from codeconvoy.workers.llm.proxy.identity import Identities, without_noise
+from codeconvoy.workers.llm.proxy.request_identity import Identities, without_noise
 from codeconvoy.workers.llm.proxy.server_tools import may_grow
 
 RUNS = [

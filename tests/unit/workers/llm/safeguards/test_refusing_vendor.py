@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from codeconvoy.workers.llm.provider import CallFailed, Failure, Forwarded, Reply, Stop
-from codeconvoy.workers.llm.proxy.waits import WAIT_SECONDS, Waits
+from codeconvoy.workers.llm.proxy.call_retries import WAIT_SECONDS, Waits
 from codeconvoy.workers.llm.safeguards.breaker import OPEN_SECONDS, BreakerLimits, BreakingProvider
 from codeconvoy.workers.llm.safeguards.concurrency import ConcurrentProvider
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, Rates, adapt_rate, take_place

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 import pytest
 
 from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.workers.agents.coding.presets import presets
-from codeconvoy.workers.agents.coding.printed_events import Progress, progress_after
+from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.llm.provider import Failure
 from codeconvoy.workers.llm.providers import http_errors
 from codeconvoy.workers.llm.providers.http_errors import status_failure

@@ -41,7 +41,7 @@ from codeconvoy.workers.runtime.bus.tracing import (
     context_in,
     trace_of,
 )
-from codeconvoy.workers.runtime.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection import job_layout as job_states
 from tests.support.samples.git_repos import repository
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing

@@ -1,7 +1,7 @@
 """What a process has written lately comes back to the next owner of its partition."""
 
-from codeconvoy.workers.runtime.bus.limits import key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.bus.record_limits import key_text
 from codeconvoy.workers.runtime.engine.fold_partition import Partition
 from codeconvoy.workers.runtime.engine.recent_outputs import RecentOutputs
 

@@ -13,7 +13,7 @@ from codeconvoy.workers.runtime.projection.projector import (
     WorkspaceProjector,
     changed_fields,
 )
-from codeconvoy.workers.runtime.projection.workspace_fields import file_field, round_field
+from codeconvoy.workers.runtime.projection.workspace_layout import file_field, round_field
 from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit, proposed, record
 
 CODEC, TOPICS = Codec.create(), Topics()

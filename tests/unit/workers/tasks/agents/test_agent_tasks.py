@@ -22,7 +22,7 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot
-from codeconvoy.workers.runtime.projection.workspace_fields import file_field
+from codeconvoy.workers.runtime.projection.workspace_layout import file_field
 from codeconvoy.workers.tasks.agents.context_agent import MAX_RESTARTS, ContextAgent
 from codeconvoy.workers.tasks.agents.contexts import ContextReader
 from codeconvoy.workers.tasks.agents.executor import AgentTasks

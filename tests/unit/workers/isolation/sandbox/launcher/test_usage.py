@@ -4,7 +4,7 @@ import os
 import subprocess
 import sys
 
-from codeconvoy.workers.isolation.sandbox.launcher import usage
+from codeconvoy.workers.isolation.sandbox.launcher import process_usage as usage
 
 MEGABYTE = 1024**2
 FIRST_THREAD_ENDS = """

@@ -12,7 +12,7 @@ from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.junit import argument_for, parse_report
-from codeconvoy.workers.tasks.checks.commands.junit_files import MAX_FILE_BYTES, JunitFiles
+from codeconvoy.workers.tasks.checks.commands.reported_tests import MAX_FILE_BYTES, JunitFiles
 from tests.support.samples.git_repos import repository
 
 REPORTS = Path(__file__).parents[5] / "data" / "junit"

@@ -9,7 +9,7 @@ import pytest
 import tests
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.problems import MAX_PROBLEM_CHARS, Problem
-from codeconvoy.workers.tasks.checks.finder.listing import FinderRun, named_reports, read_listing
+from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, named_reports, read_listing
 
 RUNS = json.loads(Path(next(iter(tests.__path__)), "data", "finder_runs.json").read_text())
 FILES = {

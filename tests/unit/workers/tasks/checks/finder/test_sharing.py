@@ -7,7 +7,7 @@ from codeconvoy.schemas.job.campaign.tasks import MAX_KEYS, MAX_TASKS
 from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
 from codeconvoy.schemas.problems import MAX_PROBLEM_CHARS, Problem
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
-from codeconvoy.workers.tasks.checks.finder.sharing import MAX_SHARES_BYTES, answer_demand, share_out
+from codeconvoy.workers.tasks.checks.finder.task_split import MAX_SHARES_BYTES, answer_demand, share_out
 from tests.support.worlds.campaign_world import census_of, problems_in
 
 

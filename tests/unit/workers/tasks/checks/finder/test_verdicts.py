@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.tasks.checks.finder.census import Census
-from codeconvoy.workers.tasks.checks.finder.listing import ProblemList
+from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
 from codeconvoy.workers.tasks.checks.finder.verdicts import ClaimedChange, all_fix_their_own, judge_change
 
 

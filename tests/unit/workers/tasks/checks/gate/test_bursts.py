@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from codeconvoy.workers.tasks.checks.gate.bursts import burst_wait
+from codeconvoy.workers.tasks.checks.gate.gate import burst_wait
 from tests.support.fakes.workspaces import NAME
 from tests.support.worlds.gate_world import GateWorld
 

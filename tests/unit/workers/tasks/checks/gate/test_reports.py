@@ -13,7 +13,7 @@ from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate

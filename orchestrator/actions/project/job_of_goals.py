@@ -1,0 +1,176 @@
+"""Makes a job of goals, from the user's folder, uncommitted changes and the project's defaults."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, find_defaults
+from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree, find_root, start_folder
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.job_file.campaigns import as_campaign
+from codeconvoy.orchestrator.job_file.loading import spec_of_goals
+from codeconvoy.orchestrator.job_file.plans import to_be_planned
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.git.source import Local, locate, open_source, ref_tip
+
+PATHS_SHOWN = 10
+
+Warn = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class StartingPoint:
+    """The fields of a job that follow from where the user is."""
+
+    repository: str
+    ref: str
+    directory: str
+
+    @property
+    def path(self) -> Path:
+        """The start folder in the user's working tree."""
+        return Path(self.repository, self.directory)
+
+
+def read_project(
+    here: Path, cache: Path, warn: Warn, *, include_uncommitted: bool
+) -> tuple[Path | None, StartingPoint, JobDefaults]:
+    """Return the nearest convoy.toml of a folder, where a job there starts, and that job's defaults."""
+    start = find_start(here, cache, "HEAD", warn, include_uncommitted=include_uncommitted)
+    file, defaults = find_defaults(here, find_root(here))
+    return file, start, defaults.moved(file.parent if file else here, start.path)
+
+
+def find_start(here: Path, cache: Path, ref: str, warn: Warn, *, include_uncommitted: bool) -> StartingPoint:
+    """Return the repository around a folder, and warn of what a job there will not see.
+
+    Raises:
+        BadInput: there is no repository with a commit, or the changes can't be included.
+    """
+    root = find_root(here)
+    ref = choose_ref(str(root), ref, cache, warn, include_uncommitted=include_uncommitted)
+    directory = start_folder(open_source(str(root), ref, cache), here.relative_to(root))
+    if root / directory != here:
+        warn(f"Warning: this folder has no committed file. Starting in {root / directory}")
+    return StartingPoint(str(root), ref, directory)
+
+
+def choose_ref(
+    repository: str,
+    ref: str,
+    cache: Path,
+    warn: Warn,
+    *,
+    include_uncommitted: bool,
+    job_file: Path | None = None,
+) -> str:
+    """Return a commit with the uncommitted changes on a ref, or else warn of them and return the ref.
+
+    Raises:
+        BadInput: the changes can't be included.
+    """
+    try:
+        source = open_source(repository, ref, cache) if isinstance(locate(repository), Local) else None
+    except BadInput:
+        if include_uncommitted:
+            raise
+        return ref  # reported with the job's other mistakes, in their usual order
+    if source is None or not source.repo.workdir or ref_tip(source, "HEAD") != source.commit:
+        if include_uncommitted:
+            reason = f"{ref!r} of {repository} is not checked out on this machine"
+            raise BadInput("--include-uncommitted", reason, "Check it out, or leave out the option")
+        return ref
+    root = Path(source.repo.workdir)
+    try:
+        tree = WorkingTree(root)
+        # These files are read from the working tree, so their changes apply in any case.
+        paths = [path for path in tree.changes() if Path(path).name != FILE_NAME and root / path != job_file]
+    except BadInput as error:
+        if include_uncommitted:
+            raise
+        warn(f"Warning: {error}")
+        return ref
+    changes = f"uncommitted changes in {counted(len(paths), 'file')}"
+    if paths and include_uncommitted:
+        ref = tree.commit(paths)
+        warn(f"Including {changes} as commit {ref[:12]}: {first_names(paths, PATHS_SHOWN)}")
+    elif paths:
+        warn(f"Warning: {changes} are left out: {first_names(paths, PATHS_SHOWN)}")
+        warn("Commit them, or add --include-uncommitted")
+    return ref
+
+
+def job_of_goals(
+    start: StartingPoint,
+    chosen: JobDefaults,
+    goals: Sequence[str],
+    *,
+    workspace: str = "",
+    plan: bool = False,
+    until: str | None = None,
+) -> JobSpec:
+    """Return the job that gives each goal an agent or, with `plan`, has the first agent split the goal.
+
+    With `until`, it is a campaign with that finder.
+
+    Raises:
+        BadInput: there is no goal or no agent, or the goals don't fit.
+    """
+    check_goal_texts(goals)
+    if until is not None:
+        check_campaign(goals, until, "--plan" if plan else "")
+    if not goals:
+        raise BadInput("goals", "there is none", "Give each agent something to do")
+    if not chosen.agents:
+        raise BadInput("agent", "no agent is named", "Name one, or run `convoy init`")
+    spec = spec_of_goals(
+        Path(start.repository),
+        goals,
+        chosen.agents,
+        check=chosen.check,
+        prepare=chosen.prepare,
+        usd=chosen.budget,
+        workspace=workspace,
+    )
+    if plan:
+        spec = to_be_planned(spec, chosen.agents)
+    if until:
+        spec = as_campaign(spec, until, chosen.agents)
+    return msgspec.structs.replace(
+        spec,
+        ref=start.ref,
+        directory=start.directory,
+        parallel=chosen.parallel,
+        check_report=chosen.check_report,
+        recheck=chosen.recheck,
+        protect=chosen.protect,
+        services=chosen.services,
+        hooks=chosen.hooks,
+        prepare_inputs=chosen.prepare_inputs,
+        fresh_check=chosen.fresh_check,
+    )
+
+
+def check_campaign(goals: Sequence[str], until: str, other_source: str = "") -> None:
+    """Refuse what does not fit a campaign. `other_source` is a given option that makes tasks, too."""
+    if not until:
+        raise BadInput("--until", "it is empty", "Give a command that lists problems, such as `ruff check`")
+    if other_source:
+        remedy = f"Leave out {other_source}, or --until"
+        raise BadInput(other_source, "a campaign's tasks come from its finder", remedy)
+    if len(goals) != 1:
+        remedy = 'Quote the command and the goal: convoy run --until "mypy src" "Add the missing types"'
+        raise BadInput("GOAL", f"a campaign has one goal, not {len(goals)}", remedy)
+
+
+def check_goal_texts(goals: Sequence[str]) -> None:
+    """Refuse a goal that is empty, or is not a text."""
+    for goal in goals:
+        if not isinstance(goal, str):
+            raise BadInput("GOAL", f"a {type(goal).__name__} is not a text", "Pass each goal as an argument")
+        if not goal.strip():
+            raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")

@@ -1,0 +1,511 @@
+"""The services that a fleet needs, on this machine: Kafka and Redis, by jars, programs or Docker.
+
+Every service has an address, `start()` (waits until it answers, or raises Unavailable with the
+reason) and `stop()`. `service_choice.py` picks among them.
+"""
+
+import json
+import logging
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import threading
+import uuid
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+from types import MappingProxyType
+
+import redis
+from confluent_kafka import KafkaException, Producer
+from confluent_kafka.admin import AdminClient
+
+from codeconvoy.orchestrator.hosting.local.daemons import (
+    READY_SECONDS,
+    Daemon,
+    describe_exit,
+    end_left_over,
+    free_ports,
+)
+from codeconvoy.orchestrator.hosting.local.server_programs import (
+    JAVA_AT_LEAST,
+    JAVA_SECONDS,
+    Java,
+    find_java,
+    output_of,
+)
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.llm.prompt_store import is_prompt_key
+from codeconvoy.workers.llm.proxy.conversation import is_count_key
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
+
+logger = logging.getLogger(__name__)
+
+_STOP_SECONDS = 60.0
+_WARM_UP_SECONDS = 1.0
+_DOCKER_INFO_SECONDS = 4.0
+_COMPOSE_SECONDS = 300.0
+_KAFKA_CONTAINER_PORT = 9094
+_REDIS_CONTAINER_PORT = 6379
+
+_KAFKA_LOG, _REDIS_LOG = "kafka.log", "redis.log"
+_JVM = ("-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xlog:cds=error")
+_SERVER = """\
+process.roles=broker,controller
+node.id=1
+controller.quorum.voters=1@127.0.0.1:{controller}
+listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
+advertised.listeners=PLAINTEXT://127.0.0.1:{port}
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
+log.dirs={data}/logs
+auto.create.topics.enable=false
+# One node: no replicas to wait for. Few internal partitions make the first use of a group fast.
+offsets.topic.replication.factor=1
+offsets.topic.num.partitions=2
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+group.initial.rebalance.delay.ms=0
+# A fleet that rests for a month must find its offsets again: they expire after seven days by default.
+offsets.retention.minutes=525600
+# With group.protocol=consumer the broker, not the client, sets how long a dead member keeps its partitions.
+group.consumer.session.timeout.ms=9000
+group.consumer.min.session.timeout.ms=6000
+group.consumer.heartbeat.interval.ms=500
+group.consumer.min.heartbeat.interval.ms=500
+# A killed broker is registered again only when its old registration has run out (nine seconds by default).
+broker.session.timeout.ms=4000
+broker.heartbeat.interval.ms=1000
+# An idle controller would write and sync an empty record twice a second.
+metadata.max.idle.interval.ms=0
+# Each idle thread wakes three times a second.
+num.network.threads=1
+num.io.threads=4
+group.coordinator.threads=1
+log.cleaner.dedupe.buffer.size=16777216
+"""
+_BOOTSTRAP = "bootstrap.checkpoint"
+"""The feature levels of a new cluster, which depend only on Kafka's version."""
+_META = "version=1\nnode.id=1\ncluster.id={}\ndirectory.id={}\n"
+_LOG4J = """\
+status = warn
+appender.out.type = Console
+appender.out.name = out
+appender.out.layout.type = PatternLayout
+appender.out.layout.pattern = [%d] %p %m (%c)%n
+rootLogger.level = warn
+rootLogger.appenderRef.out.ref = out
+"""
+
+
+def kafka_answers(client: Mapping[str, str], seconds: float = 1.0) -> bool:
+    """Whether the broker of these client settings (`bootstrap.servers`, …) lists its topics."""
+    try:
+        AdminClient({**client, "log_level": 2}).list_topics(timeout=seconds)
+    except KafkaException:
+        return False
+    return True
+
+
+def _request_producer_id(bootstrap: str) -> None:
+    """Make a new broker fetch its block of producer ids. It refuses the first request for one, and the client
+    that has sent it waits half a second."""
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 2})
+    with suppress(KafkaException):  # then the first write is only slower
+        for _ in range(3):  # the client asks for its id after the first answer from a broker that it knows
+            producer.list_topics(timeout=_WARM_UP_SECONDS)
+
+
+def redis_answers(url: str, seconds: float = 1.0) -> bool:
+    """Whether the Redis of this URL answers a PING."""
+    try:
+        with redis.Redis.from_url(url, socket_connect_timeout=seconds, socket_timeout=seconds) as client:
+            return bool(client.ping())
+    except redis.RedisError:
+        return False
+
+
+def _listens(port: int) -> bool:
+    try:
+        socket.create_connection(("127.0.0.1", port), timeout=0.5).close()
+    except OSError:
+        return False
+    return True
+
+
+def _escaped(path: Path) -> str:
+    """Return a path as the value of a Java properties file, which is not read as UTF-8."""
+    return json.dumps(str(path))[1:-1]
+
+
+def _new_id() -> str:
+    """Return a random id of 22 characters, which Kafka reads as a UUID in base64."""
+    return uuid.uuid4().hex[:22]
+
+
+def _write_whole(path: Path, content: bytes) -> None:
+    """Write a file so that neither another process nor a crash finds a part of it."""
+    unfinished = path.with_name(f".{uuid.uuid4().hex}")
+    with unfinished.open("wb", buffering=0) as file:
+        file.write(content)
+        os.fsync(file.fileno())
+    unfinished.replace(path)
+
+
+def require_java() -> Java:
+    if (java := find_java()) is None:
+        remedy = "Install Java, or set CONVOY_KAFKA"
+        raise Unavailable("Local Kafka", f"there is no Java {JAVA_AT_LEAST} or later", remedy)
+    return java
+
+
+class LocalKafka:
+    """A single-node Apache Kafka in KRaft mode, from jars, on this machine.
+
+    `kill()` and `start()` again give the same broker: same port, same data.
+    """
+
+    kind = "local"
+
+    def __init__(
+        self,
+        jars: Path,
+        data: Path,
+        properties: Mapping[str, str] = MappingProxyType({}),
+        client: Mapping[str, str] = MappingProxyType({}),
+        format_options: Sequence[str] = (),
+        java: Java | None = None,
+    ) -> None:
+        """Nothing is started yet.
+
+        Args:
+            jars: the directory of `kafka_jars`.
+            data: the directory of its logs and its configuration.
+            properties: more of the broker's, over those that it has here. `{port}` is its port.
+            client: how a client connects, if that takes more than the address.
+            format_options: of Kafka's StorageTool; by default a new cluster id.
+            java: the runtime, if the caller has found it already.
+
+        Raises:
+            Unavailable: Java is missing or too old.
+        """
+        self._java, self._is_ready = java or require_java(), False
+        self.data, self._properties, self._client = data, dict(properties), dict(client)
+        self._is_plain = not (properties or format_options)
+        self._format_options = tuple(format_options) or ("-t", _new_id())
+        self.port, self._controller = free_ports(2)
+        self.bootstrap = f"127.0.0.1:{self.port}"
+        self._server = data / "server.properties"
+        self._jars, self._classpath = jars, f"{jars.resolve()}/*"
+        self._options = data / "java.options"
+        self._archive = self._written = data / "classes.jsa"
+        log4j = f"-Dlog4j2.configurationFile={data / 'log4j2.properties'}"
+        runtime = [self._java.program, *_JVM, f"@{self._options}", "-cp", self._classpath]
+        argv = [*runtime, log4j, "kafka.Kafka", str(self._server)]
+        self._daemon = Daemon("Local Kafka", argv, data / _KAFKA_LOG)
+
+    def start(self, seconds: float = JAVA_SECONDS) -> None:
+        """Format the data directory unless it has been, start, and wait until it lists topics.
+
+        Raises:
+            Unavailable: the broker did not start.
+        """
+        self.launch()
+        self.wait_until_ready(seconds=seconds)
+
+    def launch(self) -> None:
+        """Do the first half of `start`, which returns as soon as Java runs."""
+        self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
+        more = "".join(f"{name}={value}\n" for name, value in self._properties.items())
+        properties = _SERVER + more
+        self._server.write_text(
+            properties.format(port=self.port, controller=self._controller, data=_escaped(self.data))
+        )
+        (self.data / "log4j2.properties").write_text(_LOG4J)
+        # Java ignores an archive of another build or class path, as after the cache was moved.
+        made_for = os.fsencode(self._java.build + self._classpath)
+        self._archive = self._jars / f"classes-{sha256(made_for).hexdigest()[:12]}.jsa"
+        self._options.write_text(self._archive_option())
+        if not (self.data / "logs" / "meta.properties").exists():
+            self._format()
+        self._is_ready = False
+        self._daemon.launch()
+
+    def wait_until_ready(
+        self, is_given_up: Callable[[], bool] = lambda: False, seconds: float = JAVA_SECONDS
+    ) -> None:
+        """Do the second half of `start`, unless `is_given_up()` first."""
+        self._daemon.wait_until_ready(lambda: is_given_up() or self.answers(), seconds)
+        self._is_ready = not is_given_up()
+        if self._is_ready and self._is_plain:
+            threading.Thread(target=_request_producer_id, args=(self.bootstrap,)).start()
+
+    def answers(self, seconds: float = 1.0) -> bool:
+        """Whether it lists its topics in time."""
+        client = {**self._client, "bootstrap.servers": self.bootstrap}
+        return _listens(self.port) and kafka_answers(client, seconds)
+
+    def describe_end(self) -> str:
+        """Return how it ended, with the cause from its log; empty while it runs."""
+        return self._daemon.describe_end()
+
+    def restart(self, is_given_up: Callable[[], bool]) -> None:
+        """Start the same broker again. Its configuration is not rewritten: a full disk would truncate it."""
+        self._daemon.restart(lambda: is_given_up() or self.answers(), JAVA_SECONDS)
+
+    def stop(self) -> None:
+        if not self._server.exists():  # its directory was removed, and the next broker may create it again
+            self.kill()
+        # The archive of a broker that never became ready would lack most classes.
+        elif self._daemon.stop(_STOP_SECONDS) and self._is_ready and self._written.exists():
+            # A name of our own, then one rename: a broker that is just starting reads it whole.
+            partial = self._archive.with_name(f".{uuid.uuid4().hex}")
+            shutil.move(self._written, partial)
+            partial.replace(self._archive)
+
+    def kill(self) -> None:
+        """SIGKILL, as a crash would."""
+        self._daemon.kill()
+
+    def _archive_option(self) -> str:
+        """Java's option for the archive of a broker's classes, with which it starts in half of the CPU time.
+        The first broker writes it when it ends."""
+        if self._archive.exists():
+            return f'"-XX:SharedArchiveFile={self._archive}"\n'
+        can_write = self._java.can_archive_classes and os.access(self._jars, os.W_OK)
+        return f'"-XX:ArchiveClassesAtExit={self._written}"\n' if can_write else ""
+
+    def _format(self) -> None:
+        """Format the data directory. Kafka's tool is slow to start, so its result is cached with the jars."""
+        logs, cached = self.data / "logs", self._jars / _BOOTSTRAP
+        if self._is_plain and cached.exists():
+            logs.mkdir(exist_ok=True)
+            _write_whole(logs / _BOOTSTRAP, cached.read_bytes())
+            _write_whole(logs / "meta.properties", _META.format(_new_id(), _new_id()).encode())
+            return
+        self._run_storage_tool()
+        if self._is_plain:
+            with suppress(OSError):  # the cache may be read-only
+                _write_whole(cached, (logs / _BOOTSTRAP).read_bytes())
+
+    def _run_storage_tool(self) -> None:
+        archive = [f"-XX:SharedArchiveFile={self._archive}"] if self._archive.exists() else []
+        tool = [
+            self._java.program,
+            *_JVM,
+            *archive,
+            "-cp",
+            self._classpath,
+            "kafka.tools.StorageTool",
+            "format",
+        ]
+        argv = [*tool, "-c", str(self._server), *self._format_options]
+        try:
+            done = run_program(argv, JAVA_SECONDS)
+        except ProgramTimeout as late:
+            reason = f"formatting {self.data} took more than {JAVA_SECONDS:.0f} s"
+            raise Unavailable("Local Kafka", reason, "Try again when the machine is less busy") from late
+        if done.status:
+            reason = done.printed[-1_000:]
+            raise Unavailable("Local Kafka", f"formatting {self.data} failed", reason)
+
+
+class EmbeddedKafka:
+    """librdkafka's mock cluster in a process of its own: needs nothing but Python, forgets on exit.
+
+    Connect with `KafkaBus(…, embedded=True)`.
+    """
+
+    kind = "embedded"
+
+    def __init__(self) -> None:
+        self.bootstrap = ""
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        """Start it; it ends with this process, whatever ends that.
+
+        Raises:
+            Unavailable: it did not start.
+        """
+        argv = [sys.executable, "-P", "-m", "codeconvoy.orchestrator.hosting.local.embedded_kafka"]
+        self._process = subprocess.Popen(
+            argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+        )
+        assert self._process.stdout is not None
+        self.bootstrap = self._process.stdout.readline().decode().strip()
+        if not self.bootstrap:
+            self.stop()
+            raise Unavailable("Embedded Kafka", "it ended before it had an address", "See its output above")
+
+    def answers(self, seconds: float) -> bool:
+        """Always true: ending a mock that hangs would mend nothing."""
+        return True
+
+    def describe_end(self) -> str:
+        """Return how it ended; empty while it runs."""
+        status = self._process.poll() if self._process is not None else None
+        return "" if status is None else "it " + describe_exit(status, lambda: "see the fleet's output")
+
+    def restart(self, is_given_up: Callable[[], bool]) -> None:
+        reason = "it is a mock, whose jobs are gone with it; stop the fleet and its commands"
+        raise Unavailable("Embedded Kafka", reason, "Install Java to get a real one")
+
+    def stop(self) -> None:
+        """End it; what it held is gone."""
+        if self._process is not None:
+            self._process.terminate()
+            self._process.communicate()
+
+
+class LocalRedis:
+    """A Redis server on this machine that keeps no state of a fold on disk.
+
+    State that outlives its broker's log would name offsets that do not exist, so it is rebuilt from the log.
+    """
+
+    def __init__(self, binary: str, data: Path, kind: str = "local") -> None:
+        self.kind, self.data = kind, data
+        [port] = free_ports(1)
+        self.url = f"redis://127.0.0.1:{port}/0"
+        place = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(data)]
+        argv = [binary, *place, "--save", "", "--appendonly", "no"]
+        self._daemon = Daemon("Redis", argv, data / _REDIS_LOG)
+
+    def start(self, seconds: float = READY_SECONDS) -> None:
+        """Start it and wait until it answers.
+
+        Raises:
+            Unavailable: it did not start.
+        """
+        self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
+        saved = self.data / "dump.rdb"
+        try:
+            self._daemon.start(self.answers, seconds)
+        except Unavailable:
+            if not saved.exists():
+                raise
+            # A server refuses the file of a newer version. Nothing that decides is in it.
+            aside = saved.replace(saved.with_suffix(".unreadable"))
+            logger.warning("Redis did not start with the saved prompts; they are now in %s", aside)
+            self.start(seconds)
+
+    def answers(self, seconds: float = 1.0) -> bool:
+        """Whether it answers a PING in time."""
+        return redis_answers(self.url, seconds)
+
+    def describe_end(self) -> str:
+        """Return how it ended, with the cause from its log; empty while it runs."""
+        return self._daemon.describe_end()
+
+    def restart(self, is_given_up: Callable[[], bool]) -> None:
+        """Start it again, at the same address. The fleet rebuilds its contents."""
+        self._daemon.restart(lambda: is_given_up() or self.answers())
+
+    def save_prompts(self) -> None:
+        """Save prompts, replies and the sizes of conversations, which no log holds, and drop the rest.
+
+        Without its size, a conversation that `convoy retry` continues would need four times the budget.
+        """
+        try:
+            with redis.Redis.from_url(self.url, socket_timeout=_STOP_SECONDS) as client:
+                commands = client.pipeline(transaction=False)
+                for key in client.scan_iter(count=1_000):
+                    if not (is_prompt_key(key) or is_count_key(key)):
+                        commands.unlink(key)
+                commands.execute()
+                client.save()
+        except redis.RedisError as error:
+            logger.warning("prompts and replies were not saved: %s", error)
+
+    def stop(self) -> None:
+        """Shut down; its content is gone."""
+        self._daemon.stop()
+
+    def kill(self) -> None:
+        """SIGKILL, as a crash would."""
+        self._daemon.kill()
+
+
+def end_services_left_over(data: Path) -> None:
+    """End the local Redis and Kafka of a fleet in this directory whose `convoy up` was killed.
+
+    Starting them again would end them too; but the next fleet here may use others.
+
+    Raises:
+        Unavailable: one belongs to a process that runs, or can't be ended.
+    """
+    end_left_over(data / "redis" / _REDIS_LOG)
+    end_left_over(data / "kafka" / _KAFKA_LOG)
+
+
+def docker_answers() -> bool:
+    if output_of(["docker", "info"], _DOCKER_INFO_SECONDS) is None:
+        return False
+    return output_of(["docker", "compose", "version"], _DOCKER_INFO_SECONDS) is not None
+
+
+class _ComposeService:
+    """A service of a compose file. Docker reports its published port."""
+
+    kind = "docker"
+
+    def __init__(self, compose: Path, service: str, port: int) -> None:
+        self._compose = ["docker", "compose", "-f", str(compose)]
+        self._service, self._port = service, port
+        self._address = ""
+
+    def start(self) -> None:
+        """Pull if needed, start, wait until it is healthy.
+
+        Raises:
+            Unavailable: Docker could not start it.
+        """
+        argv = [*self._compose, "up", "-d", "--wait", self._service]
+        try:
+            done = run_program(argv, _COMPOSE_SECONDS)
+        except OSError as error:
+            raise Unavailable(f"Docker ({self._service})", str(error), "Run it by hand to see why") from error
+        if done.status:
+            reason = done.errors[-1_000:]
+            raise Unavailable(f"Docker ({self._service})", reason, f"Try {' '.join(argv)}")
+        published = output_of([*self._compose, "port", self._service, str(self._port)], _DOCKER_INFO_SECONDS)
+        if not published:
+            raise Unavailable(
+                f"Docker ({self._service})", f"port {self._port} is not published", "Check compose"
+            )
+        self._address = published.strip().splitlines()[0].replace("0.0.0.0", "127.0.0.1")
+
+    def stop(self) -> None:
+        """Stop the container; its volume stays."""
+        if output_of([*self._compose, "stop", self._service], _COMPOSE_SECONDS) is None:
+            logger.warning("Docker did not stop the service %r", self._service)
+
+
+class DockerKafka(_ComposeService):
+    """The service `kafka` of deploy/compose.yaml."""
+
+    def __init__(self, compose: Path) -> None:
+        super().__init__(compose, "kafka", _KAFKA_CONTAINER_PORT)
+
+    @property
+    def bootstrap(self) -> str:
+        """HOST:PORT, once started."""
+        return self._address
+
+
+class DockerRedis(_ComposeService):
+    """The service `redis` of deploy/compose.yaml."""
+
+    def __init__(self, compose: Path) -> None:
+        super().__init__(compose, "redis", _REDIS_CONTAINER_PORT)
+
+    @property
+    def url(self) -> str:
+        """redis://HOST:PORT/0, once started."""
+        return f"redis://{self._address}/0"

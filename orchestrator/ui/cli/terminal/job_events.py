@@ -1,0 +1,250 @@
+"""Formats what has happened to a job between two views of it, as lines."""
+
+from collections.abc import Iterator
+
+from codeconvoy.orchestrator.fleet.wording import counted, duration, plain, short_line
+from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
+from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
+from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes
+from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
+from codeconvoy.orchestrator.ui.cli.terminal.screen import ID_CHARS
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import label_of, short_goal, subject_of
+from codeconvoy.orchestrator.views.waiting import WaitCause, describe_activity, trouble_of
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.delay_causes import cause_of
+from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.state import (
+    GIT_ROLE,
+    MERGE_ROLE,
+    JobState,
+    TaskState,
+    TaskStatus,
+)
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.results import Checked, Found, Planned
+
+_RESOLVING = {
+    Strategy.THREE_WAY: "git merges it",
+    Strategy.STRUCTURAL: "it is merged by structure",
+    Strategy.SEMANTIC: "the merger merges it",
+    Strategy.REWORK: "its author does it again",
+    Strategy.HUMAN: "it waits for a person, see `convoy conflicts list`",
+    Strategy.LAST_WRITER_WINS: "the later edit is taken",
+    Strategy.FIRST_WRITER_WINS: "the earlier edit is taken",
+}
+
+
+def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield a line for each thing that has happened to a job as a whole between two views."""
+    before, after = earlier.job if earlier else None, view.job
+    if after.imported is not None and (before is None or before.imported is None):
+        files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
+        yield from _start(before, after)
+        yield f"begins at commit {after.imported.commit[:12]}{files}"
+        for skip in after.imported.skipped:
+            yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
+    for task_id, state in after.tasks.items():
+        yield from _preflight_changes(before.tasks.get(task_id) if before else None, state)
+    yield from _prepare_runs(before, after)
+    yield from _pauses(before, after)
+    is_recounted = after.campaign.curve[-1:] != (before.campaign.curve[-1:] if before else ())
+    if is_recounted and (campaign := view.campaign) is not None:
+        yield ", ".join((count_line(campaign), *outlook(campaign)))
+    if after.slots.lacks_money and not (before and before.slots.lacks_money):
+        yield "the budget may not pay for all goals, so fewer agents work at once than --parallel allows"
+    yield from _assumptions(before, after)
+
+
+def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield the notices that are printed above the screen. It shows the others itself, while they apply."""
+    before, after = earlier.job if earlier else None, view.job
+    yield from _start(before, after)
+    for task_id, state in after.tasks.items():
+        yield from _preflight_warnings(before.tasks.get(task_id) if before else None, state)
+    yield from _assumptions(before, after)
+
+
+def _start(before: JobState | None, after: JobState) -> Iterator[str]:
+    if after.imported is not None and after.imported.start and (before is None or before.imported is None):
+        yield plain(after.imported.start)
+
+
+def _assumptions(before: JobState | None, after: JobState) -> Iterator[str]:
+    for reason in after.ledger.assumed:
+        if before is None or reason not in before.ledger.assumed:
+            yield f"assumed: {short_line(reason)}"
+
+
+def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield the lines that replace the screen in a pipe: one for each new state of a goal."""
+    yield from notices(before, view)
+    known = {goal.task_id: _milestone(goal) for goal in goals_of(before)} if before else {}
+    for goal in goals_of(view):
+        if goal.task_id and _milestone(goal) not in ("", known.get(goal.task_id)):
+            edited = f"{counted(files, 'file')} edited, " if (files := _files_edited(goal)) else ""
+            reason = short_line(one_line(goal.reason))
+            yield f"{goal.task_id[:ID_CHARS]} {one_line(short_goal(goal.title))} · {edited}{reason}"
+    yield from _delays(before.job if before else None, view.job, of_goals=False)
+    yield from _new_requests(before, view)
+    yield from _job_end(before, view)
+
+
+def _milestone(goal: GoalView) -> str:
+    """Return a text that changes if a goal's line is worth printing again. Empty: it is not worth a line."""
+    if goal.state is GoalState.WAITING:
+        wait = goal.authors[0].wait if goal.authors else None
+        return goal.reason if wait and wait.cause in (WaitCause.NEEDS, WaitCause.MONEY) else ""
+    if goal.state is GoalState.WORKING and not any(task.wait for task in goal.authors):
+        is_looping = any(task.activity and task.activity.repeats for task in goal.authors)
+        return "looping" if is_looping else f"{_files_edited(goal)} edited"
+    return cause_of(goal.reason)
+
+
+def _files_edited(goal: GoalView) -> int:
+    working = goal.authors if goal.state is GoalState.WORKING else ()
+    return sum(len(task.activity.files) for task in working if task.activity)
+
+
+def _new_requests(before: JobView | None, view: JobView) -> Iterator[str]:
+    known = requests_of(before) if before else ()
+    return (str(request) for request in requests_of(view) if request not in known)
+
+
+def _job_end(before: JobView | None, view: JobView) -> Iterator[str]:
+    if (job := view.job).status is not (before.job.status if before else JobStatus.RUNNING):
+        yield f"job {job.status}" + (f": {short_line(job.reason)}" if job.reason else "")
+
+
+def verbose_events(before: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield the lines of `--verbose`: one for each step of a task, of a merge, and of the gate."""
+    yield from notices(before, view)
+    yield from _task_events(before, view)
+    yield from _edits(before, view)
+    yield from _gate_events(before, view)
+    yield from _new_requests(before, view)
+    yield from _job_end(before, view)
+
+
+def _task_events(earlier: JobView | None, view: JobView) -> Iterator[str]:
+    before, after = earlier.job if earlier else None, view.job
+    # Votes come before their effect on the author's task.
+    for task_id, state in sorted(after.tasks.items(), key=lambda item: not item[1].author):
+        old = before.tasks.get(task_id) if before else None
+        yield from _task_changes(old, view.task(state))
+        yield from _order_changes(old, view.task(state))
+    yield from _delays(before, after, of_goals=True)
+    known = earlier.conflicts if earlier else {}
+    for path, strategy in view.conflicts.items():
+        if known.get(path) is not strategy:
+            yield f"conflict on {plain(path)}: {_RESOLVING[strategy]}"
+    for unit_id, unit in after.units.items():
+        was = before.units.get(unit_id) if before else None
+        if unit.path and unit.stage.ended and (was is None or was.stage is not unit.stage):
+            yield f"{plain(unit_id)} {unit.stage}" + (f": {short_line(unit.reason)}" if unit.reason else "")
+
+
+def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
+    if not is_preflight(new.task.work):
+        return
+    if old is None:
+        yield "preflight: trying the job's commands before any agent starts"
+    if isinstance(new.result, Checked) and (old is None or old.result is None):
+        yield f"preflight: {short_line(new.result.reason)}"
+    yield from _preflight_warnings(old, new)
+
+
+def _preflight_warnings(old: TaskState | None, new: TaskState) -> Iterator[str]:
+    if not (is_preflight(new.task.work) and isinstance(new.result, Checked)):
+        return
+    # Unless the check has run, the further lines are the output of a failed command.
+    if new.result.executed and (old is None or old.result is None):
+        yield from map(plain, new.result.reason.splitlines()[1:])
+
+
+def _prepare_runs(before: JobState | None, after: JobState) -> Iterator[str]:
+    known = before.prepare_runs[-1].number if before and before.prepare_runs else 0
+    for run in (run for run in after.prepare_runs if run.number > known):
+        state = after.tasks.get(run.task_id)
+        what = f"{state.task.role} {plain(label_of(state))}".rstrip() if state else "gate"
+        yield f"{what}: prepare runs: {short_line(run.reason)}"
+
+
+def _order_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
+    new = task.state
+    if isinstance(new.result, Planned) and (old is None or old.result is None):
+        yield from (f"planned {spec_line(planned)}" for planned in new.result.tasks)
+    elif old is None and new.waits_for_needs:
+        yield f"{new.task.role} {plain(label_of(new))}: {short_line(task.waiting)}"
+    elif old is not None and old.is_blocked and not new.is_blocked and new.status.is_open:
+        yield f"{new.task.role} {plain(label_of(new))}: its needs are met"
+
+
+def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
+    new = task.state
+    is_quiet = (
+        new.task.role in (GIT_ROLE, MERGE_ROLE)
+        or is_preflight(new.task.work)
+        or isinstance(new.result, Found)
+    )
+    if is_quiet and new.status is TaskStatus.DONE:
+        return
+    what = f"{new.task.role} {plain(label_of(new))}".rstrip()
+    if step := review_progress(old, new):
+        yield f"{what}: {short_line(step)}"
+    elif old is not None and new.task.round > old.task.round and new.acceptance is None:
+        yield f"{what}: round {new.task.round}" + (f": {short_line(new.reason)}" if new.reason else "")
+    elif (old is None or old.status is not new.status) and not new.status.is_open:
+        detail = new.reason or task.answer
+        yield f"{what}: {new.status}" + (f": {short_line(detail)}" if detail else "")
+
+
+def _delays(before: JobState | None, after: JobState, *, of_goals: bool) -> Iterator[str]:
+    """Yield a line for each role and cause of the tasks that were newly delayed, also those `of_goals`."""
+    by_cause: dict[tuple[str, str], list[TaskState]] = {}
+    for task_id, state in after.tasks.items():
+        old = before.tasks.get(task_id) if before else None
+        is_delayed = state.status.is_open and any(
+            failure.round == state.task.round for failure in state.troubles
+        )
+        if is_delayed and (of_goals or not state.unit) and (old is None or old.troubles != state.troubles):
+            by_cause.setdefault((state.task.role, cause_of(trouble_of(state))), []).append(state)
+    for (role, _), states in by_cause.items():
+        others = f" and {len(states) - 1} more" if len(states) > 1 else ""
+        what = f"{role} {plain(subject_of(states[0].task))}".rstrip()
+        yield f"{what}{others}: delayed: {short_line(trouble_of(states[0]))}"
+
+
+def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
+    """Yield a line for a new pause, and for the end of a pause of the whole fleet."""
+    reason = after.pause_reason(after.updated_at)
+    if reason and (before is None or before.pause_reason(after.updated_at) != reason):
+        yield f"paused: {plain(reason)}"
+    old, new = (before or after).pauses, after.pauses
+    if old.reported == new.reported and new.total_ms > old.total_ms:
+        length = duration((new.total_ms - old.total_ms) / 1000)
+        yield f"the fleet was interrupted; all deadlines are {length} later"
+
+
+def _gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield a line for each event at the gate between two views, and for new commits on the branch."""
+    yield from gate_changes(view.job, before.observed.gate if before else None, view.observed.gate)
+    old, new = before.job.published if before else None, view.job.published
+    held = old.commits if old else view.job.since  # what earlier jobs have published is not reported again
+    if new is not None and not view.job.ended and new.commits > held:
+        yield f"published {plain(new.branch)}: {counted(new.commits, 'commit')}"
+
+
+def _edits(before: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield a line for each coding agent that has edited a file, or begun to wait or loop, between views."""
+    for task_id, activity in view.observed.activities.items():
+        known = before.observed.activities.get(task_id) if before else None
+        has_edited = activity.files and (known is None or known.files != activity.files)
+        waits = activity.waiting and (known is None or cause_of(known.waiting) != cause_of(activity.waiting))
+        loops = activity.repeats and not (known and known.repeats)
+        if has_edited or waits or loops:
+            yield describe_activity(view.job.tasks[task_id], activity)

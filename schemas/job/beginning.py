@@ -1,0 +1,201 @@
+"""The beginning of a job: submitted → import → [preflight] → [plan → import what the plan adds] → units."""
+
+import re
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job.campaign.tasks import begin_campaign
+from codeconvoy.schemas.job.gate import gate_settings, wants_gate
+from codeconvoy.schemas.job.needs import order_tasks
+from codeconvoy.schemas.job.parts import GateUse, Switches
+from codeconvoy.schemas.job.preflight import start_preflight
+from codeconvoy.schemas.job.stages import start_units
+from codeconvoy.schemas.job.state import GIT_ROLE
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job.submission_replies import refuse
+from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job.test_paths import test_path_for
+from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, complete
+from codeconvoy.schemas.results import Checked, Imported, Planned
+from codeconvoy.schemas.tasks import ImportWork, PlanWork
+from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
+
+_PATHS = re.compile(r"paths\[(\d+)\]\Z")
+
+
+def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
+    """Begin the job with the import of its repository."""
+    spec = complete(fact.spec)
+    step.change(
+        spec=spec,
+        submitted_at=timestamp,
+        deadline=step.no_deadline_yet,
+        switches=Switches(
+            has_preflight=fact.has_preflight,
+            remembers_votes=fact.remembers_votes,
+            has_pauses=fact.has_pauses,
+            has_fresh_check=fact.may_check_fresh and fact.spec.fresh_check,
+            paces_goals=fact.paces_goals and spec.budget.usd > 0,
+        ),
+        gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
+    )
+    _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
+
+
+def globs_of(spec: JobSpec) -> tuple[str, ...]:
+    """Return the globs of a job's files. Without any, a planner without a checkout chooses from all files."""
+    return spec.files or (("*",) if spec.planner and not spec.plans_goals else ())
+
+
+def named_paths(tasks: tuple[TaskSpec, ...]) -> tuple[str, ...]:
+    """Return all paths that tasks name, sorted."""
+    return tuple(sorted({path for task in tasks for path in (task.path, *task.also, *task.reads) if path}))
+
+
+def field_of(spec: JobSpec, field: str) -> str:
+    """Translate a field of the import, such as `paths[2]`, to the field of the job file."""
+    match = _PATHS.match(field)
+    if match is None:
+        return field
+    path = named_paths(spec.tasks)[int(match[1])]
+    for i, task in enumerate(spec.tasks):
+        if path == task.path:
+            return f"tasks[{i}].path"
+        for name, paths in (("also", task.also), ("reads", task.reads)):
+            if path in paths:
+                return f"tasks[{i}].{name}[{paths.index(path)}]"
+    raise AssertionError(f"no task names {path!r}")
+
+
+def _import(
+    step: Step, files: tuple[str, ...], paths: tuple[str, ...], *, chooses_workspace: bool = False
+) -> None:
+    spec = step.spec
+    tests = bool(spec.pipeline.test) or any(task.kind is TaskKind.TEST for task in spec.tasks)
+    work = ImportWork(
+        repository=spec.repository,
+        ref=spec.ref,
+        branch=spec.branch,
+        check=spec.check,
+        files=files,
+        exclude=spec.exclude,
+        protect=spec.protect,
+        paths=paths,
+        test_directory=spec.test_directory if tests else "",
+        chooses_workspace=chooses_workspace,
+        prepare=spec.prepare if chooses_workspace else None,
+        gate=gate_settings(step),
+        needs_gate=bool(spec.until),
+        pull_request=None if spec.plan_only else spec.pull_request,
+    )
+    ordinal = int(step.job.imported is not None)
+    step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)
+
+
+def on_imported(step: Step, result: Imported) -> None:
+    """Record the import, and go on to the planner or to the units."""
+    if (choice := result.choice) is not None:
+        # The import was answered in the workspace that the job leaves: its change numbers don't count.
+        spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
+        step.change(spec=spec, since=choice.change, change=choice.change)
+    if (before := step.job.imported) is not None:
+        result = msgspec.structs.replace(
+            before,
+            files=before.files + result.files,
+            absent=before.absent + result.absent,
+            skipped=before.skipped + result.skipped,
+        )
+    step.change(imported=result)
+    if step.spec.retry.since >= 0:
+        step.change(since=step.spec.retry.since)
+    _plan_or_begin(step)
+
+
+def on_preflight(step: Step, result: Checked) -> None:
+    """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
+    if not result.executed:
+        step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
+    elif result.checks_nothing and step.spec.human.confirms_unchecked:
+        step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")
+    _plan_or_begin(step)
+
+
+def _plan_or_begin(step: Step) -> None:
+    result = step.job.imported
+    assert result is not None, "the repository has been read"
+    if step.job.ends_as is not None:
+        return
+    if step.spec.until:
+        if not start_preflight(step):
+            begin_campaign(step)
+    elif step.spec.planner and step.job.planned is None:
+        if start_preflight(step):
+            return
+        roles = tuple(dict.fromkeys(step.spec.pipeline.generate))
+        task_id = ids.task_id(step.job.job_id, "plan", step.spec.planner, "")
+        prepare = step.spec.prepare if step.spec.plans_goals else ""
+        step.send(task_id, step.spec.planner, "", PlanWork(files=result.files, roles=roles, prepare=prepare))
+    else:
+        _begin(step, result)
+
+
+def on_planned(step: Step, result: Planned) -> None:
+    """Import what the plan names besides the job's files, then begin."""
+    imported = step.job.imported
+    assert imported is not None, "planned after the import"
+    step.change(planned=result)
+    if step.job.ends_as is not None:
+        return
+    known = {*imported.files, *imported.absent}
+    if unknown := tuple(path for path in named_paths(result.tasks) if path not in known):
+        _import(step, (), unknown)
+    else:
+        _begin(step, imported)
+
+
+def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = None) -> tuple[TaskSpec, ...]:
+    """Return the first tasks: the planner's, or the listed ones and one for each role and file."""
+    if planned is not None:
+        return planned.tasks
+    tests = (
+        {test_path_for(path, spec.test_directory) for path in imported.files} if spec.pipeline.test else ()
+    )
+    apart = {*tests, *(task.path for task in spec.tasks if task.kind is TaskKind.EDIT)}
+    named = frozenset(named_paths(spec.tasks))  # these are imported whether a glob matches them or not
+    matched = [
+        path
+        for path in (imported.files if spec.files else ())
+        if path not in apart
+        and (path not in named or (matches(spec.files, path) and not matches(spec.exclude, path)))
+    ]
+    return spec.tasks + tuple(
+        TaskSpec(role=role, path=path) for path in matched for role in spec.pipeline.generate
+    )
+
+
+def _begin(step: Step, imported: Imported) -> None:
+    specs = planned_tasks(step.spec, imported, step.job.planned)
+    if (error := unplannable(specs)) is None:
+        if step.spec.plan_only:
+            step.ends(JobStatus.SUCCEEDED, f"planned {len(specs)} task{'s' * (len(specs) > 1)}")
+        elif not start_preflight(step):
+            start_units(step, specs, frozenset(imported.files))
+            order_tasks(step, specs)
+        return
+    refuse(step, Refusal.of(error))
+    step.ends(JobStatus.FAILED, error.reason)
+
+
+def unplannable(tasks: tuple[TaskSpec, ...]) -> BadInput | None:
+    """Return the first problem of a job's tasks, if they have one."""
+    if not tasks:
+        return BadInput("files", "nothing to do: no file and no task was found", "Choose other files")
+    if len(tasks) > MAX_TASKS_PER_JOB:
+        reason = f"{len(tasks)} tasks (files × roles) are more than {MAX_TASKS_PER_JOB}"
+        return BadInput("files", reason, "Narrow the globs, or make several jobs of it")
+    return next(order_problems(tasks), None)

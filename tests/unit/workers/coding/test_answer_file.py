@@ -1,0 +1,68 @@
+"""A coding agent's structured answer counts only if the agent has written it, and it is valid."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import msgspec
+import pytest
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
+from codeconvoy.workers.coding.programs.program import program_of
+from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from tests.support.agents import contexts
+
+COUNT = AnswerFile("count", msgspec.json.Decoder(int).decode)
+
+
+class Unwatched(AgentRun):
+    async def _pending_messages(self, news, progress):
+        return ""
+
+
+def ask(script):
+    role = Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"argv": f"sh -c 'f={COUNT.path}; {script}'"})
+    checkout, calls = (
+        SimpleNamespace(tree=SimpleNamespace(shared=())),
+        SimpleNamespace(failure=None, in_flight=0, note_own_failure=AsyncMock()),
+    )
+
+    async def run():
+        async with await open_sandbox(Limits()) as sandbox:
+            (sandbox.home / "convoy-count.json").write_text("666")
+            agent = Unwatched(
+                program=program_of(role),
+                task=contexts.edit().task,
+                sandbox=sandbox,
+                checkout=checkout,
+                calls=calls,
+                activities=None,
+            )
+            return await COUNT.ask(agent, "Count")
+
+    return asyncio.run(run())
+
+
+@pytest.mark.sandbox
+def test_the_agent_gets_the_error_and_corrects_its_answer():
+    assert ask("if grep -q Expected; then echo 0; else echo []; fi > $f") == 0
+
+
+@pytest.mark.sandbox
+@pytest.mark.parametrize(
+    ("script", "reason"),
+    [
+        ("echo 1", "does not exist"),
+        ("mkdir -p $f", "does not exist"),
+        ("echo yes > $f", "malformed"),
+        ("head -c 1000001 /dev/zero > $f", "larger than"),
+        ("echo 1 > $f; exit 3", "exit status 3"),
+    ],
+)
+def test_nothing_else_is_an_answer(script, reason):
+    with pytest.raises(AgentError, match=reason):
+        ask(script)

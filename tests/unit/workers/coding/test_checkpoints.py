@@ -1,0 +1,162 @@
+"""Checkpoints restore a running agent's work, cost the log only what is new, and undo nobody's work."""
+
+import asyncio
+import random
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.proposals import GIT_HEAD, AgentSession, LeftOut, StoredResult, Terms
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.coding.rounds.checkpoints import MAX_SKIPPED, Checkpoints
+from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.runtime.projection import draft_parts
+from codeconvoy.workers.runtime.projection.draft_parts import join_draft
+from codeconvoy.workers.runtime.projection.fields import Stored
+from codeconvoy.workers.runtime.projection.projector import ResultIndex
+from tests.support.agents import contexts
+from tests.support.agents.agent_rounds import Agent, follow, two
+from tests.support.samples.workspaces import edit, proposed, record
+from tests.support.worlds.checkout_world import as_agent
+
+CODEC = Codec.create()
+
+
+class ResultsLog:
+    """The log of results of one task, with its index."""
+
+    def __init__(self):
+        self.values, self.index, self.failure = [], Stored(), None
+
+    def checkpoints(self, deadline_seconds=3_600):
+        return Checkpoints(replace(contexts.edit().task, deadline_seconds=deadline_seconds), self.write)
+
+    async def write(self, parts):
+        for part in parts:
+            written = SimpleNamespace(key="t", value=CODEC.encode(part), offset=len(self.values))
+            self.values.append(written.value)
+            self.index, _ = ResultIndex(CODEC, Topics("p", 1)).step(self.index, written, 0)
+            if self.failure:
+                raise self.failure
+
+    def draft(self):
+        assert not self.index.offsets, "a checkpoint is no result"
+        return join_draft([CODEC.decode(self.values[offset], StoredResult) for offset in self.index.draft])
+
+
+def draft_of(conversation, timestamp=0, **files):
+    payload = proposed(*(edit(path, None, content) for path, content in files.items()))
+    session = AgentSession(session_id="s", path="s.jsonl", content=conversation)
+    proposal = replace(record(payload, "t", 1), timestamp=timestamp)
+    return StoredResult(proposal=proposal, is_draft=True, session=session)
+
+
+def store(checkpoints, *drafts):
+    for draft in drafts:
+        asyncio.run(checkpoints.store(draft))
+
+
+def test_the_log_grows_with_the_work(monkeypatch):
+    monkeypatch.setattr(draft_parts, "PART_BYTES", 15_000)
+    log, noise = ResultsLog(), random.Random(1).randbytes
+    checkpoints, conversation, files = log.checkpoints(), b"", {"lock": noise(300_000)}
+    files["copy"] = files["lock"]
+    for step in range(60):
+        conversation += noise(20_000)
+        files[f"file{step % 7}"] = noise(1_000)
+        draft = draft_of(conversation, step, **dict(sorted(files.items())))
+        store(checkpoints, draft)
+        assert log.draft() == draft
+    assert sum(map(len, log.values)) < 2 * (len(conversation) + 600_000)
+
+
+def test_unchanged_work_and_an_old_commit_are_not_stored():
+    log, draft = ResultsLog(), draft_of(b"one", a=b"1")
+    bisecting = replace(draft_of(b"one two", a=b"0"), left_out=(LeftOut(path=GIT_HEAD, reason="older"),))
+    store(log.checkpoints(), draft, draft_of(b"one", 1, a=b"1"), bisecting)
+    assert len(log.values) == 1 and log.draft() == draft
+
+
+def test_edits_that_are_stashed_for_a_while_stay_in_the_checkpoint():
+    log, draft = ResultsLog(), draft_of(b"one", a=b"1")
+    checkpoints = log.checkpoints()
+    stashed = replace(draft_of(b"one two"), left_out=(LeftOut(path="a", reason="in stash@{0}"),))
+    store(checkpoints, draft, *[stashed] * MAX_SKIPPED)
+    assert log.draft() == draft
+    store(checkpoints, stashed)
+    assert log.draft() == stashed
+
+
+def test_deltas_of_a_former_worker_are_skipped():
+    log, text = ResultsLog(), bytes(range(256)) * 20
+    former, present = log.checkpoints(), log.checkpoints()
+    store(former, draft_of(text))
+    store(present, draft_of(text + b"present"))
+    store(former, draft_of(text + b"former"))
+    assert log.draft() == draft_of(text + b"present")
+    store(present, draft_of(text + b"present, later"))
+    assert log.draft() == draft_of(text + b"present, later")
+
+
+def test_a_failed_write_stops_no_agent_and_breaks_no_later_checkpoint():
+    log, text = ResultsLog(), bytes(range(256)) * 20
+    checkpoints = log.checkpoints(deadline_seconds=0)
+    store(checkpoints, draft_of(text))
+    log.failure = Unavailable("Kafka", "written, but not acknowledged", "Wait")
+    asyncio.run(checkpoints.store_if_due(lambda: asyncio.sleep(0, draft_of(text + b"1"))))
+    assert len(log.values) == 2
+    log.failure = None
+    store(checkpoints, draft_of(text + b"12"))
+    assert log.draft() == draft_of(text + b"12")
+
+
+def test_nothing_is_collected_before_the_interval_has_passed():
+    log = ResultsLog()
+    asyncio.run(log.checkpoints().store_if_due(lambda: asyncio.sleep(0, draft_of(b"one"))))
+    assert not log.values
+
+
+def checkpoint_after_overwrite(root, content):
+    """Others change the last line. The agent then writes the file from memory, and its worker is killed."""
+    agent = Agent(root)
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=Terms())
+    work = agent.begin(lambda root: None)
+    work.tools.redact = PATTERN_REDACTOR
+    work.tools.writer = SimpleNamespace(
+        record=lambda task, payload: record(payload, task.task_id, task.round)
+    )
+    agent.world.edit({"two.py": two(1, 2)}, summary="Their purpose")
+    follow(work)
+    (work.checkout.path / "two.py").write_bytes(content)
+    agent.former = asyncio.run(work.collect_draft())
+    assert (work.checkout.path / "two.py").read_bytes() == content, "the agent may be running"
+    return agent, work
+
+
+def test_a_continued_checkpoint_keeps_the_work_of_others(tmp_path):
+    agent, _ = checkpoint_after_overwrite(tmp_path, two(3, 1))
+    agent.do_round(lambda root: (root / "two.py").write_bytes(two(4, 1)))
+    assert agent.content("two.py") == two(4, 2)
+
+
+@pytest.mark.parametrize("is_killed", [True, False])
+def test_a_checkpoint_hides_no_conflict(tmp_path, is_killed):
+    agent, work = checkpoint_after_overwrite(tmp_path, two(1, 3))
+    if is_killed:
+        work = agent.begin(lambda root: None)
+    messages = []
+
+    def resolve(root):
+        messages.append(work.run.told)
+        if "Their purpose" in work.run.told:
+            as_agent(work.checkout, "sed -i '/^[<=>|]/d; /^last = [12]/d' two.py")
+
+    work.run.script = resolve
+    payload = asyncio.run(work.complete(agent.former if is_killed else None))
+    assert "Their purpose" in messages[-1]
+    assert [edit.content for edit in payload.edits] == [two(1, 3)]
+    assert [overlap.is_undone for overlap in payload.result.overlaps] == [True]

@@ -1,0 +1,145 @@
+"""What a coding agent has made is stored before its checkout goes, and never at the cost of its result."""
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.proposals import Proposed, StoredResult
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.coding.rounds import drafts
+from codeconvoy.workers.coding.rounds.editing import EditRound
+from codeconvoy.workers.coding.turns.agent_run import MAX_SESSION_BYTES, AgentRun
+from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.projection.draft_parts import join_draft
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+from tests.support.agents import contexts
+from tests.support.samples.workspaces import edit
+
+CODEC = Codec.create()
+
+
+class Results:
+    """The log of results, whose broker is unavailable for the first writes."""
+
+    def __init__(self, failures: int = 0) -> None:
+        self.failures, self.stored = failures, list[StoredResult]()
+
+    async def write(self, outputs: Sequence[Outgoing]) -> None:
+        if self.failures:
+            self.failures -= 1
+            raise Unavailable("Kafka", "not acknowledged in 10 s", "See `convoy doctor`")
+        self.stored += [CODEC.decode(output.value, StoredResult) for output in outputs]
+
+    async def close(self) -> None: ...
+
+
+class Done(EditRound):
+    """The work of an agent that has ended."""
+
+    error: Exception | None = None
+
+    async def complete(self, former: StoredResult | None) -> Proposed:
+        if self.error is not None:
+            raise self.error
+        assert self._proposed is not None
+        return self._proposed
+
+
+def done(home: Path, results: Results, proposed: Proposed, conversation: int = 10) -> Done:
+    session = home / ".claude/projects/x/s1.jsonl"
+    session.parent.mkdir(parents=True)
+    session.write_bytes(b"y" * conversation)
+    writer = ProposalWriter(None, results, CODEC.encode, "p", "r", "j", "w", lambda: 1)  # type: ignore[arg-type]
+    program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
+    none: Any = None
+    agent = AgentRun(
+        program=program,
+        task=contexts.edit().task,
+        sandbox=SimpleNamespace(home=home),
+        checkout=SimpleNamespace(snapshot=1, secrets=SimpleNamespace(holds_secret=lambda content: "")),
+        calls=none,
+        activities=none,
+        session_id="s1",
+    )
+    work = Done(
+        SimpleNamespace(program=program, writer=writer, redact=PATTERN_REDACTOR, checkouts=None),
+        agent,
+        agent.task.work,
+        none,
+    )
+    work._proposed = proposed
+    return work
+
+
+def made(size: int = 10, summary: str = "done") -> Proposed:
+    return Proposed(snapshot=1, edits=(edit("a", None, b"x" * size),), result=Worked(), summary=summary)
+
+
+def run(work: EditRound, seconds: float = 60) -> Proposed:
+    async def until_done() -> Proposed:
+        return await work.complete_and_store(None, asyncio.get_running_loop().time() + seconds)
+
+    return asyncio.run(until_done())
+
+
+def test_a_draft_that_is_too_large_for_one_record_is_stored_whole(tmp_path: Path) -> None:
+    results, proposed = Results(), made(5_000_000)
+    assert run(done(tmp_path, results, proposed, 3_900_000)) == proposed
+    draft = join_draft(results.stored)
+    assert len(results.stored) > 1 and draft.is_draft
+    assert draft.proposal.payload == proposed
+    assert len(draft.session.content) == 3_900_000
+
+
+def test_a_draft_waits_for_the_broker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(drafts, "STORE_SECONDS", (0, 0))
+    results, proposed = Results(failures=5), made()
+    assert run(done(tmp_path, results, proposed)) == proposed
+    assert [draft.session is not None for draft in results.stored] == [True]
+
+
+def test_a_draft_holds_no_secret_and_no_half_character(tmp_path: Path) -> None:
+    results = Results()
+    run(done(tmp_path, results, made(summary=f"Done \ud83d with sk-ant-api03-{'aB3' * 30}")))
+    payload = results.stored[0].proposal.payload
+    assert isinstance(payload, Proposed)
+    assert payload.summary == "Done ? with [secret]"
+
+
+def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path: Path) -> None:
+    results, proposed = Results(failures=1_000_000), made()
+    assert run(done(tmp_path, results, proposed), seconds=0) == proposed
+    assert not results.stored
+
+
+def test_an_error_counts_though_its_draft_can_t_be_stored(tmp_path: Path) -> None:
+    work = done(tmp_path, Results(failures=1_000_000), made())
+    work.error = AgentError("out of luck")
+    with pytest.raises(AgentError, match="out of luck"):
+        run(work, seconds=0)
+
+
+@pytest.mark.parametrize("round_", [1, 2])
+def test_a_restarted_worker_goes_on_from_edits_without_their_conversation(
+    tmp_path: Path, round_: int
+) -> None:
+    results = Results()
+    work = done(tmp_path, results, made(), conversation=MAX_SESSION_BYTES + 1)
+    run(work)
+
+    async def draft(task_id: str) -> StoredResult:
+        return results.stored[0]
+
+    work.tools.records = SimpleNamespace(draft=draft)
+    task = replace(work.task, round=round_)
+    assert results.stored[0].session is None
+    assert asyncio.run(drafts.load_draft(work.tools, task)) == results.stored[0]

@@ -1,0 +1,301 @@
+"""The rounds of an agent's task: what it knows from earlier ones, and what outages leave of them."""
+
+import asyncio
+from pathlib import Path
+from shutil import rmtree
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.rounds import editing
+from tests.support.agents.agent_rounds import Agent, Script, follow, two
+from tests.support.worlds.checkout_world import as_agent, shell
+
+
+def read(root: Path) -> None:
+    for file in root.glob("*.py"):
+        file.read_bytes()
+
+
+@pytest.mark.parametrize("reads_again", [False, True])
+def test_strong_consistency_holds_for_what_was_read_in_earlier_rounds(
+    tmp_path: Path, reads_again: bool
+) -> None:
+    agent = Agent(tmp_path)
+
+    def overtaken(root: Path) -> None:
+        read(root)
+        (root / "a.py").write_text("x = 10\n")
+        agent.world.edit({"config.py": b"LIMIT = 99\n", "old.py": None})
+
+    assert agent.do_round(overtaken) is AnswerKind.SENT_BACK
+    answer = agent.do_round(read if reads_again else lambda root: None)
+    assert "\n- config.py: edit config.py, old.py\n- old.py: " in agent.told
+    assert answer is (AnswerKind.LANDED if reads_again else AnswerKind.SENT_BACK)
+
+
+def test_an_agent_s_own_change_is_no_news_to_it(tmp_path: Path) -> None:
+    agent = Agent(tmp_path)
+    assert agent.do_round(lambda root: (root / "a.py").write_text("x = 10\n")) is AnswerKind.LANDED
+    assert agent.do_round(lambda root: (root / "b.py").write_text("x = 10\n")) is AnswerKind.LANDED
+    assert "Others" not in agent.told
+
+
+def write(path: str, content: bytes) -> Script:
+    return lambda root: (root / path).write_bytes(content)
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_landed_file_that_is_written_from_memory_keeps_what_others_have_changed(
+    tmp_path: Path, is_interrupted: bool
+) -> None:
+    agent = Agent(tmp_path)
+    assert agent.do_round(write("two.py", two(2, 1))) is AnswerKind.LANDED
+    agent.world.edit({"two.py": two(2, 2)})
+    if is_interrupted:
+        agent.interrupt_round(lambda root: None)
+    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert agent.content("two.py") == two(3, 2)
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_each_round_that_writes_a_file_from_memory_keeps_what_others_have_changed(
+    tmp_path: Path, is_interrupted: bool
+) -> None:
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, terms=Terms(consistency=Consistency.EVENTUAL))
+
+    def begin(root: Path) -> None:
+        read(root)
+        (root / "a.py").write_text("x = 10\n")
+
+    assert agent.do_round(begin) is AnswerKind.LANDED
+    agent.world.edit({"two.py": two(1, 2)})
+    if is_interrupted:
+        agent.interrupt_round(write("two.py", two(2, 1)))
+    else:
+        assert agent.do_round(write("two.py", two(2, 1))) is AnswerKind.LANDED
+    for first in (3, 4):
+        assert agent.do_round(write("two.py", two(first, 1))) is AnswerKind.LANDED
+        assert agent.content("two.py") == two(first, 2)
+
+
+def test_a_tool_that_edits_a_file_shows_its_agent_nothing_of_what_others_have_changed(tmp_path: Path) -> None:
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, terms=Terms(consistency=Consistency.EVENTUAL))
+    assert agent.do_round(write("two.py", two(2, 1))) is AnswerKind.LANDED
+    agent.world.edit({"two.py": two(2, 2)})
+
+    def patch(root: Path) -> None:
+        file = root / "two.py"
+        file.write_bytes(file.read_bytes().replace(b"first = 2", b"first = 3"))
+
+    assert agent.do_round(patch) is AnswerKind.LANDED
+    assert agent.do_round(write("two.py", two(4, 1))) is AnswerKind.LANDED
+    assert agent.content("two.py") == two(4, 2)
+
+
+def land_merged(agent: Agent) -> None:
+    """A round whose edit lands merged with what others have changed in the same file meanwhile."""
+
+    def overtaken(root: Path) -> None:
+        (root / "two.py").write_bytes(two(2, 1))
+        agent.world.edit({"two.py": two(1, 2)})
+
+    agent.task = replace(agent.task, terms=Terms(strategies=(Strategy.THREE_WAY,)))
+    assert agent.do_round(overtaken) is AnswerKind.LANDED
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_an_agent_may_take_back_from_memory_what_has_landed(tmp_path: Path, is_interrupted: bool) -> None:
+    agent = Agent(tmp_path)
+    land_merged(agent)
+    if is_interrupted:
+        agent.interrupt_round(lambda root: None)
+    assert agent.do_round(write("two.py", two(1, 1))) is AnswerKind.LANDED
+    assert agent.content("two.py") == two(1, 2)
+
+
+def test_what_others_had_changed_before_a_round_landed_is_kept_too(tmp_path: Path) -> None:
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, terms=Terms(consistency=Consistency.EVENTUAL))
+
+    def overtaken(root: Path) -> None:
+        read(root)
+        (root / "a.py").write_text("x = 10\n")
+        agent.world.edit({"two.py": two(1, 2)})
+
+    assert agent.do_round(overtaken) is AnswerKind.LANDED
+    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert agent.content("two.py") == two(3, 2)
+
+
+def test_edits_that_were_merged_with_an_agent_s_own_are_news_to_it(tmp_path: Path) -> None:
+    agent = Agent(tmp_path)
+    land_merged(agent)
+    assert agent.content("two.py") == two(2, 2)
+    agent.interrupt_round(lambda root: None)
+    assert agent.do_round(write("a.py", b"x = 10\n")) is AnswerKind.LANDED
+    assert agent.told.endswith("\n- two.py: edit two.py")
+
+
+def test_edits_of_an_interrupted_round_are_kept_though_the_one_before_has_landed(tmp_path: Path) -> None:
+    agent = Agent(tmp_path)
+    assert agent.do_round(write("a.py", b"x = 10\n")) is AnswerKind.LANDED
+    agent.interrupt_round(write("b.py", b"x = 7\n"))
+    agent.world.edit({"config.py": b"LIMIT = 99\n"})
+    assert agent.do_round(read) is AnswerKind.LANDED
+    assert (agent.content("a.py"), agent.content("b.py")) == (b"x = 10\n", b"x = 7\n")
+
+
+def test_a_directory_that_an_agent_has_replaced_by_a_file_stays_one(tmp_path: Path) -> None:
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.world.edit({"tool/main.sh": b"echo 1\n"})
+
+    def script(root: Path) -> None:
+        rmtree(root / "tool")
+        (root / "tool").write_bytes(b"echo 2\n")
+
+    agent.interrupt_round(script)
+    assert agent.do_round(lambda root: None) is AnswerKind.LANDED
+    assert (agent.content("tool"), agent.content("tool/main.sh")) == (b"echo 2\n", None)
+
+
+def test_conflicts_without_markers_undo_nothing_until_the_agent_decides(tmp_path: Path) -> None:
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=Terms())
+    agent.world.edit({"logo": b"\0 1"})
+
+    def script(root: Path) -> None:
+        (root / "logo").write_bytes(b"\0 2")
+        (root / "old.py").unlink()
+        (root / "b.py").write_bytes(b"x = 2\n")
+
+    agent.interrupt_round(script)
+    agent.world.edit({"logo": b"\0 3", "old.py": b"y = 2\n", "b.py": None})
+    with pytest.raises(AgentError, match=r"it left b\.py~yours, logo~yours"):
+        agent.do_round(read)
+    assert agent.do_round(lambda root: shell(root, "mv logo~yours logo; rm b.py~yours")) is AnswerKind.LANDED
+    assert "conflicts, marked as git does: b.py, logo, old.py. Resolve" in agent.told
+    assert [agent.content(path) for path in ("logo", "old.py", "b.py")] == [b"\0 2", b"y = 2\n", None]
+    assert [(one.path, one.is_undone) for one in agent.former.proposal.payload.result.overlaps] == [
+        ("logo", True)
+    ]
+
+
+def test_an_interrupted_round_is_told_of_markers_that_it_has_not_seen(tmp_path: Path) -> None:
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, terms=Terms(consistency=Consistency.EVENTUAL))
+    assert agent.do_round(write("two.py", two(1, 5))) is AnswerKind.LANDED
+    agent.world.edit({"two.py": two(1, 6)})
+    agent.interrupt_round(write("two.py", two(1, 7)))
+    assert agent.do_round(write("two.py", two(1, 8))) is AnswerKind.LANDED
+    assert "conflicts, marked as git does: two.py. Resolve" in agent.told
+
+
+def unavailable_once(agent: Agent, call: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the next call to the workspace fail, as if Redis was away for a moment."""
+    found = getattr(agent.world.log, call)
+
+    async def fail(*asked: object) -> None:
+        monkeypatch.setattr(agent.world.log, call, found)
+        raise Unavailable("Redis", "it can't be reached", "See `convoy doctor`")
+
+    monkeypatch.setattr(agent.world.log, call, fail)
+
+
+def test_finished_work_is_proposed_when_redis_is_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(editing, "READ_SECONDS", (0, 0))
+    agent = Agent(tmp_path)
+    unavailable_once(agent, "versions", monkeypatch)
+    assert agent.do_round(lambda root: (root / "a.py").write_text("x = 10\n")) is AnswerKind.LANDED
+
+
+def test_an_agent_works_on_without_redis_and_gets_its_news_later(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    agent = Agent(tmp_path)
+    work = agent.begin(read)
+    read(work.checkout.path)
+    agent.world.edit({"config.py": b"LIMIT = 99\n"})
+    unavailable_once(agent, "changes", monkeypatch)
+    assert follow(work) == ""
+    assert "config.py" in follow(work)
+
+
+def test_a_round_that_can_t_begin_keeps_the_draft_of_the_one_before(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    agent = Agent(tmp_path)
+    agent.do_round(lambda root: (root / "a.py").write_text("x = 10\n"))
+    work = agent.begin(read)
+    unavailable_once(agent, "changes", monkeypatch)
+    with pytest.raises(Unavailable):
+        asyncio.run(work.complete(agent.former))
+    asyncio.run(work._store_draft())  # there is no writer: it would fail
+
+
+def test_a_draft_of_another_workspace_keeps_what_is_new_in_this_one(tmp_path):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.interrupt_round(write("two.py", two(2, 1)))
+    agent.world.edit({"two.py": two(1, 2), "new.py": b"n = 1\n"})
+    # The log in memory answers for every name.
+    agent.former = replace(agent.former, proposal=replace(agent.former.proposal, workspace="merged"))
+    agent.former, conflicts, changed = asyncio.run(agent.place.checkouts.rebase(agent.former, "w", 1))
+    assert (conflicts, changed, agent.former.proposal.payload.began) == ({}, ["two.py"], 1)
+    agent.interrupt_round(lambda root: (root / "new.py").unlink())
+    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert (agent.content("two.py"), agent.content("new.py")) == (two(3, 2), b"n = 1\n")
+
+
+def move_draft(agent):
+    agent.former = replace(agent.former, proposal=replace(agent.former.proposal, workspace="merged"))
+    newest = agent.world.log.workspace.changes
+    agent.former = asyncio.run(agent.place.checkouts.rebase(agent.former, "w", newest)).draft
+    agent.task = replace(agent.task, task_id="follow-up", work=EditWork(continues=(agent.task.task_id,)))
+
+
+def test_a_follow_up_in_another_workspace_keeps_the_work_of_others_in_its_own_files(tmp_path):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.interrupt_round(write("two.py", two(2, 1)))
+    agent.world.edit({"two.py": two(1, 2)})
+    assert agent.do_round(lambda root: None) is AnswerKind.LANDED
+    move_draft(agent)
+    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert agent.content("two.py") == two(3, 2)
+
+
+def test_a_second_follow_up_in_another_workspace_may_rewrite_the_work_of_the_first_job(tmp_path):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.do_round(write("two.py", two(2, 1)))
+    agent.task = replace(agent.task, task_id="second", work=EditWork(continues=(agent.task.task_id,)))
+    agent.do_round(write("a.py", b"x = 2\n"))
+    move_draft(agent)
+    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert (agent.content("two.py"), agent.former.proposal.payload.result.overlaps) == (two(3, 1), ())
+
+
+def begin_after(tmp_path, script):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    work = agent.begin(lambda root: None)
+    as_agent(work.checkout, script)
+    return agent, work
+
+
+def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
+    _, work = begin_after(tmp_path, "echo x > half; git stash -u; c rest")
+    with pytest.raises(AgentError, match=r"half \(in stash@\{0\}\).*--diff"):
+        asyncio.run(work.complete(None))
+    assert "git stash drop" in work.run.told

@@ -1,0 +1,84 @@
+"""The commit message of a coding agent's work comes from its commits, else from the goal."""
+
+import asyncio
+import math
+
+import pytest
+
+from codeconvoy.workers.coding.rounds.commit_message import commit_message
+from tests.support.worlds.checkout_world import CheckoutWorld, as_agent, move
+
+
+def read_messages(checkout):
+    asyncio.run(checkout.commits.read(math.inf))
+    return checkout.commits.messages
+
+
+@pytest.mark.parametrize(
+    ("script", "messages"),
+    [
+        ("echo x > a", []),
+        ("c 'fix(é): port' -m 'Closes #12'; c two", ["fix(é): port\n\nCloses #12", "two"]),
+        ("c one; c typo; c two --amend", ["one", "two"]),
+        ("c one; c wrong; git reset --hard HEAD~", ["one"]),
+        ("c wip; c more; git reset --soft HEAD~2; c all", ["all"]),
+        ("git checkout -b try; c dropped; git checkout -; c kept", ["kept"]),
+        ("git checkout -b side; c one; git checkout -; git merge side", ["one"]),
+        ("git checkout -b side; c one; git checkout -; git merge --no-ff side", ["one"]),
+        ("c one; c 'fixup! one'; git rebase -i --autosquash HEAD~2", ["one"]),
+        ("c one; echo y > a; git stash; git stash pop", ["one"]),
+        ("c one -m body; git gc -q", ["one\n\nbody"]),
+        ("c one; rm -rf .git", []),
+    ],
+)
+def test_the_commits_that_an_agent_has_kept_are_found(tmp_path, script, messages):
+    checkout = CheckoutWorld(tmp_path, {"a": b"1\n"}).open()
+    as_agent(checkout, script)
+    assert read_messages(checkout) == messages
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "messages"),
+    [
+        ("c one -m why", "c two", ["one\n\nwhy", "two"]),
+        ("c one -m why", "git commit -q --amend --no-edit; c two", ["one\n\nwhy", "two"]),
+        ("c one; echo y >> one", "c two", ["one", "two"]),
+        ("git switch -c side; c one; c two", "git gc -q", ["one", "two"]),
+        ("c one; c two", "git reset --soft HEAD~; c all", ["all"]),
+    ],
+)
+def test_messages_outlast_moves_of_the_checkout(tmp_path, before, after, messages):
+    place = CheckoutWorld(tmp_path, {"a": b"1\n"})
+    checkout = place.open()
+    as_agent(checkout, before)
+    for number, script in enumerate((":", after, ":"), 1):
+        place.world.edit({"a": b"%d\n" % (number + 1)})
+        assert move(checkout, number).snapshot == number
+        as_agent(checkout, script)
+    assert read_messages(checkout) == messages
+
+
+LONG = "word " * 20 + "end"
+
+
+@pytest.mark.parametrize(
+    ("goal", "own", "earlier", "message"),
+    [
+        (" Try three times.\n", [], "", "Try three times"),
+        ("## Add tags\n\n- short ones", [], "", "Add tags\n\n- short ones"),
+        (
+            "Fix a.py, e.g. Foo now. Then test",
+            [],
+            "",
+            "Fix a.py, e.g. Foo now\n\nFix a.py, e.g. Foo now. Then test",
+        ),
+        (LONG, [], "", f"{'word ' * 13}word…\n\n{LONG}"),
+        ("Goal", ["one\n\nwhy", "two", "two"], "", "one\n\nwhy\n\ntwo"),
+        ("Goal", [], "one", "one"),
+        ("Goal", ["one", "Resolve conflicts"], "one", "one\n\nResolve conflicts"),
+        ("Goal", ["one"], "Goal", "one"),
+        ("Goal", [], "Goal\n\nIts own reason", "Goal\n\nIts own reason"),
+    ],
+)
+def test_the_message_is_the_agent_s_own_or_else_the_goal(goal, own, earlier, message):
+    assert commit_message(goal, own, earlier) == message

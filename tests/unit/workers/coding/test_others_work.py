@@ -1,0 +1,343 @@
+"""An edit that undoes what others have landed during its turn is merged, or put to its agent."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.admin.audit.overwritten_work import audit_undone
+from codeconvoy.orchestrator.admin.audit.report import Check, Report
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import UNKNOWN_START, Terms
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.snapshots.update import FileChange
+from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
+from tests.support.agents.agent_rounds import Agent, follow
+from tests.support.extended import sampled
+from tests.support.samples.git_repos import tree_of
+from tests.support.worlds.checkout_world import as_agent, collect, edits
+
+TEXT = b"".join(b"line %d\n" % number for number in range(12))
+FILES = {
+    "d/a": TEXT,
+    "d/b": b"other\n",
+    "logo": b"\0 1",
+    "log": b"1\n",
+    "empty": b"",
+    ".gitattributes": b"log merge=union\n",
+}
+THEIRS = TEXT.replace(b"line 9\n", b"their words\n")
+SHORTER = TEXT.replace(b"line 9\n", b"")
+SWAPPED = TEXT.replace(b"line 8\nline 9\n", b"line 9\nline 8\n")
+REPEATED = TEXT.replace(b"line 2\n", b"line 2\nline 2\n")
+FROM_MEMORY = "sed 2s/.*/mine/ ../copy/a > d/a"
+RESTORE = "rm -rf d; cp -r ../copy d; echo 1 > mine"
+
+
+def mine(text):
+    return text.replace(b"line 1\n", b"mine\n")
+
+
+class Race:
+    """An agent that has a copy of the folder `d`, while others land and its checkout is updated."""
+
+    def __init__(self, root, *changes, before=":"):
+        self.agent, self.told = Agent(root, FILES), []
+        self.agent.task = replace(self.agent.task, path="", work=EditWork(), terms=Terms())
+        self.world, self.work = self.agent.world, self.agent.begin(lambda root: None)
+        as_agent(self.work.checkout, f"cp -r d ../copy; {before}")
+        for change in changes:
+            files, mode = change if isinstance(change, tuple) else (change, Mode.FILE)
+            self.world.edit(files, mode=mode, summary="Their purpose")
+            follow(self.work)
+        assert self.work.checkout.snapshot == len(changes)
+        # As a search does. It is no proof that the agent knows the new files.
+        as_agent(self.work.checkout, "grep -r needle --exclude-dir=.git . || :")
+        follow(self.work)
+
+    def finish(self, *turns):
+        """Run a script in each turn, and land the result. Return the branch's files."""
+        scripts = list(turns)
+
+        def take_turn(root):
+            self.told.append(self.work.run.told)
+            as_agent(self.work.checkout, scripts.pop(0))
+
+        self.work.run.script = take_turn
+        self.proposed = asyncio.run(self.work.complete(None))
+        assert not scripts, "it has ended early"
+        self.world.log.add(self.world.record(self.proposed, self.agent.task.task_id))
+        assert audit(self.agent).clean
+        tree = tree_of(self.agent.place.root / "repo", self.world.publish().branch)
+        return {path: content for path, (_, content) in tree.items()}
+
+    @property
+    def undone(self):
+        return [(one.path, one.change) for one in self.proposed.result.overlaps if one.is_undone]
+
+
+def audit(agent):
+    log, report = agent.world.log, Report()
+
+    async def read(offset):
+        return log.records[offset].payload
+
+    asyncio.run(audit_undone(report, agent.place.checkouts.files, "w", log.landed, read))
+    return report
+
+
+MERGED = {
+    "a line": ([{"d/a": THEIRS}], FROM_MEMORY, {"d/a": mine(THEIRS)}),
+    "a deleted line": ([{"d/a": SHORTER}], FROM_MEMORY, {"d/a": mine(SHORTER)}),
+    "a line that was rewritten twice": (
+        [{"d/a": TEXT.replace(b"line 9", b"first try")}, {"d/a": THEIRS}],
+        FROM_MEMORY,
+        {"d/a": mine(THEIRS)},
+    ),
+    "a line that came and went": (
+        [{"d/a": TEXT + b"gone again\n"}, {"d/a": TEXT}],
+        "(sed 2s/.*/mine/ d/a; echo gone again) > new; mv new d/a",
+        {"d/a": mine(TEXT)},
+    ),
+    "swapped lines": ([{"d/a": SWAPPED}], FROM_MEMORY, {"d/a": mine(SWAPPED)}),
+    "swapped lines, and a later change": (
+        [{"d/a": SWAPPED}, {"d/a": SWAPPED + b"their words\n"}],
+        FROM_MEMORY,
+        {"d/a": mine(SWAPPED) + b"their words\n"},
+    ),
+    "a repeated line": ([{"d/a": REPEATED}], FROM_MEMORY, {"d/a": mine(REPEATED)}),
+    "a file that came back": ([{"d/a": None}, {"d/a": THEIRS}], FROM_MEMORY, {"d/a": mine(THEIRS)}),
+    "a rename": ([{"d/a": None, "e": THEIRS}], FROM_MEMORY, {"d/a": None, "e": mine(THEIRS)}),
+    "a rename, and edits under both names": (
+        [{"d/a": None, "e": TEXT}],
+        f"echo more >> e; {FROM_MEMORY}",
+        {"d/a": None, "e": mine(TEXT) + b"more\n"},
+    ),
+    "a file that the agent renames": (
+        [{"d/a": THEIRS}],
+        f"{FROM_MEMORY}; mv d/a e",
+        {"d/a": None, "e": mine(THEIRS)},
+    ),
+    "a folder from a copy": (
+        [{"d/a": None, "d/c": THEIRS, "d/b": None, "d/new": b"new file\n"}],
+        RESTORE,
+        {"d/a": None, "d/b": None, "d/c": THEIRS, "d/new": b"new file\n"},
+    ),
+    "a link": ([({"d/b": b"a"}, Mode.SYMLINK)], RESTORE, {"d/b": b"a"}),
+    "a binary file": ([{"logo": b"\0 2"}], r"printf '\0 1' > logo; echo 1 > mine", {"logo": b"\0 2"}),
+    "a union": ([{"log": b"1\ntheirs\n"}], r"printf '1\nmine\n' > log", {"log": b"1\ntheirs\nmine\n"}),
+    "an older commit": ([{"d/a": THEIRS}], "git reset -q --hard HEAD~1; echo 1 > mine", {"d/a": THEIRS}),
+}
+
+
+@pytest.mark.parametrize("case", sampled(MERGED, 4))
+def test_work_that_the_files_lack_is_merged_back_without_another_turn(tmp_path, case):
+    changes, script, expected = MERGED[case]
+    race = Race(tmp_path, *changes)
+    files = race.finish(script)
+    assert {path: files.get(path) for path in expected} == expected
+    assert race.proposed.result.overlaps and not race.undone
+    assert (race.proposed.began, race.proposed.snapshot) == (0, len(changes))
+
+
+def test_a_mode_is_merged_back(tmp_path):
+    race = Race(tmp_path, ({"d/a": TEXT}, Mode.EXECUTABLE))
+    assert race.finish(f"rm d/a; {FROM_MEMORY}")["d/a"] == mine(TEXT)
+    assert race.world.files()["d/a"].mode is Mode.EXECUTABLE
+
+
+INNOCENT = {
+    "the next line": ({"d/a": THEIRS}, "sed -i 's/line 10/mine/' d/a"),
+    "the line beside a deletion": ({"d/a": SHORTER}, "sed -i 's/line 10/mine/' d/a"),
+    "the line beside swapped ones": ({"d/a": SWAPPED}, "sed -i 's/line 10/mine/' d/a"),
+    "filling an empty file that they renamed": ({"empty": None, "e": b""}, "echo mine > e"),
+    "a line that they copied": (
+        {"d/a": TEXT.replace(b"line 2\n", b"line 2\nline 3\nline 2\n")},
+        "sed -i 3s/.*/mine/ d/a",
+    ),
+    "appending to their line": ({"d/a": TEXT + b"theirs"}, "echo >> d/a; echo mine >> d/a"),
+    "appending to their file": ({"new": b"theirs\n"}, "echo mine >> new"),
+    "a file that they renamed": ({"d/a": None, "e": THEIRS}, "sed -i 2d e"),
+    "renaming a file that they edited": ({"d/a": THEIRS}, "git mv d/a e"),
+    "the mode of a file that they edited": ({"d/a": THEIRS}, "chmod +x d/a"),
+}
+
+
+@pytest.mark.parametrize("case", sampled(INNOCENT, 4))
+def test_edits_that_leave_their_lines_land_as_they_are(tmp_path, case):
+    change, script = INNOCENT[case]
+    race = Race(tmp_path, change)
+    race.finish(script)
+    assert {edit.path: edit.result for edit in race.proposed.edits} == {
+        edit.path: edit.after for edit in collect(race.work.checkout).edits
+    }
+    assert not race.proposed.result.overlaps
+
+
+ASKED = {
+    "both create a file": ({"new": b"their words\n"}, "echo mine > new"),
+    "their line": ({"d/a": THEIRS}, "sed 10s/.*/mine/ ../copy/a > d/a"),
+    "a line that they deleted": ({"d/a": SHORTER}, "sed 10s/.*/mine/ ../copy/a > d/a"),
+    "a search and replace": ({"d/a": THEIRS}, "sed -i s/their/our/ d/a"),
+    "nothing but undoing": ({"d/a": THEIRS}, "cp ../copy/a d/a"),
+    "a part of their change": (
+        {"d/a": b"their first\n" + TEXT + b"their last\n"},
+        "sed -i '/their last/d' d/a; echo 1 > mine",
+    ),
+    "their lines move": ({"d/a": TEXT + b"their words\n"}, "cp ../copy/a d/a; echo their words > e"),
+    "deleting what they edited": ({"d/a": THEIRS}, "rm d/a"),
+    "editing what they deleted": ({"d/a": None}, FROM_MEMORY),
+    "renaming what they created": ({"new": TEXT + b"x\n"}, "mv new e"),
+    "another file under the old name": ({"d/a": None, "e": TEXT}, "echo see e > d/a"),
+    "another file under the new name": ({"d/a": None, "e": TEXT}, "echo mine > e"),
+    "another binary file under the new name": ({"logo": None, "e": b"\0 1"}, r"printf '\0 3' > e"),
+    "a binary file": ({"logo": b"\0 2"}, r"printf '\0 3' > logo"),
+    "a file in place of their folder": ({"e/new": b"new\n"}, "rm -r e; echo mine > e"),
+    "a folder in place of their file": ({"e": b"new\n"}, "rm e; mkdir e; echo mine > e/x"),
+}
+
+
+@pytest.mark.parametrize("case", sampled(ASKED, 4))
+def test_an_agent_that_does_it_again_after_the_notice_means_it(tmp_path, case):
+    change, script = ASKED[case]
+    (tmp_path / "once").mkdir()
+    once = Race(tmp_path / "once", change)
+    as_agent(once.work.checkout, script)
+    race = Race(tmp_path, change)
+    race.finish(script, script)
+    assert "Their purpose" in race.told[1]
+    assert {edit.path: edit.content for edit in race.proposed.edits} == edits(once.work.checkout)
+    assert [number for _, number in race.undone] == [1]
+
+
+@pytest.mark.parametrize("case", sampled(ASKED, 4))
+def test_an_agent_that_ignores_the_notice_undoes_nothing(tmp_path, case):
+    change, script = ASKED[case]
+    race = Race(tmp_path, change)
+    tidy = r"rm -rf *~yours d/*~yours; sed -i -e '/^<<<</,/^====/d' -e '/^>>>>/d' d/? new 2>&- || :"
+    files = race.finish(script, f"{tidy}; echo 1 > unrelated")
+    assert {path: files.get(path) for path in change} == change
+    assert not race.undone
+
+
+def test_the_notice_shows_their_lines(tmp_path):
+    race = Race(tmp_path, {"new": b"their words\n"})
+    files = race.finish("echo mine > new", "sed -i '/^[<=>]/d' new")
+    assert "+their words" in race.told[1]
+    assert files["new"] == b"mine\ntheir words\n"
+
+
+def test_a_notice_of_many_files_fits_into_one_argument(tmp_path):
+    race = Race(tmp_path, {f"d/{'long-name-' * 20}{number}": b"their words\n" for number in range(400)})
+    race.finish("rm d/long*", "echo 1 > mine")
+    assert len(race.told[1].encode()) < 128 * 1024 and " more: see " in race.told[1]
+
+
+def test_a_draft_is_kept_if_its_files_can_t_be_compared(tmp_path, monkeypatch):
+    async def fail(made):
+        raise KeyError("no error")
+
+    race = Race(tmp_path)
+    as_agent(race.work.checkout, "echo 1 > mine")
+    monkeypatch.setattr(race.work.others, "reconcile", fail)
+    kept = asyncio.run(race.work._reconcile_draft(collect(race.work.checkout)))
+    assert [edit.path for edit in kept.collected.edits] == ["mine"]
+
+
+def test_a_notice_allows_nothing_for_later_changes(tmp_path):
+    race = Race(tmp_path, {"d/a": THEIRS})
+    as_agent(race.work.checkout, "cp ../copy/a d/a")
+    asyncio.run(
+        race.work.others.hand_back(asyncio.run(race.work.others.reconcile(collect(race.work.checkout))))
+    )
+    race.world.edit({"d/a": b"their later words\n" + THEIRS})
+    follow(race.work)
+    assert race.finish("cp ../copy/a d/a")["d/a"] == b"their later words\n" + TEXT
+    assert race.undone == [("d/a", 1)]
+
+
+def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
+    race = Race(tmp_path, {"theirs": b"1\n"}, before="c mine; git switch -c try")
+    as_agent(race.work.checkout, "git switch convoy-work; git branch -D try")
+    race.world.edit({"later": b"1\n"})
+    follow(race.work)
+    assert race.finish(":").keys() >= {"mine", "theirs", "later"}
+
+
+def test_a_copy_does_not_erase_the_file_that_others_have_moved_to_its_name(tmp_path):
+    files = Race(tmp_path, {"d/b": None}, {"d/a": None, "d/b": TEXT}).finish(RESTORE, "rm d/*~yours")
+    assert (files.get("d/a"), files["d/b"]) == (None, TEXT)
+
+
+def test_a_new_ignore_rule_of_others_drops_no_file_of_the_agent(tmp_path):
+    race = Race(tmp_path, before="echo 1 > early.json")
+    race.world.edit({"d/a": THEIRS})
+    race.world.edit({".gitignore": b"*.json\n"})
+    follow(race.work)
+    assert race.work.checkout.snapshot == 1
+    assert race.finish("echo 1 > late.json; echo 1 > mine").keys() >= {
+        "early.json",
+        "late.json",
+        ".gitignore",
+    }
+
+
+def test_markers_that_stay_never_land(tmp_path):
+    with pytest.raises(AgentError, match="conflict marker"):
+        Race(tmp_path, {"new": b"theirs\n"}).finish("echo mine > new", ":", ":")
+
+
+def test_no_parser_judges_an_agent_s_own_edit(tmp_path):
+    script = "echo 'def (' > a.py; echo 'x = y' > b.py; echo { > a.json; echo = > a.toml; echo '{{' > a.yml"
+    assert Race(tmp_path, {"new": b"theirs\n"}).finish(script).keys() >= {"a.py", "b.py", "a.json", "a.yml"}
+
+
+def test_a_checkout_that_can_t_be_updated_stays_as_it_is(tmp_path, monkeypatch):
+    async def fail(self, number):
+        raise KeyError("no error")
+
+    race = Race(tmp_path)
+    monkeypatch.setattr(Checkout, "move_to", fail)
+    race.world.edit({"d/a": THEIRS})
+    assert follow(race.work) == ""
+    assert race.finish("echo 1 > mine").items() >= {"mine": b"1\n", "d/a": THEIRS}.items()
+
+
+@pytest.mark.parametrize(("began", "count"), [(0, 1), (1, 0), (UNKNOWN_START, 0)])
+def test_the_audit_counts_a_change_that_undid_concurrent_work_without_a_notice(tmp_path, began, count):
+    race = Race(tmp_path, {"d/a": THEIRS})
+    race.work.others.began = 1  # as a worker that has forgotten where the turn began
+    race.work.run.script = lambda root: as_agent(race.work.checkout, FROM_MEMORY)
+    proposed = replace(asyncio.run(race.work.complete(None)), began=began)
+    race.world.log.add(race.world.record(proposed, "careless"))
+    assert audit(race.agent).found[Check.UNDONE] == count
+
+
+def with_hook(race, content):
+    """Give the agent a hook that writes `d/a`, as a generator does."""
+
+    async def run(before, after):
+        return HookResult(
+            edits=[FileChange("d/a", before.files["d/a"], Entry(blob=blob_id(content)), content)]
+        )
+
+    race.work._hooks = AgentHooks(SimpleNamespace(hooks="generate", run=run), lambda path: True, print)
+    return race
+
+
+def test_a_hook_removes_the_work_of_others_only_after_a_notice(tmp_path):
+    race = with_hook(Race(tmp_path, {"d/a": THEIRS}), mine(SHORTER))
+    assert race.finish("echo 1 > mine", "git checkout -q HEAD d/a")["d/a"] == mine(SHORTER)
+    assert "their words" in race.told[1]
+    assert "pre-commit hook" in race.told[1]
+    assert race.undone == [("d/a", 1)]
+
+
+def test_a_hook_that_keeps_the_work_of_others_costs_no_turn(tmp_path):
+    race = with_hook(Race(tmp_path, {"d/a": THEIRS}), mine(THEIRS))
+    assert race.finish("echo 1 > mine")["d/a"] == mine(THEIRS)

@@ -1,1 +1,0 @@
-"""Coding agents that work in a checkout: Claude Code, Codex, and any other program that edits files."""

@@ -1,0 +1,1 @@
+"""How each agent's program is found, configured and started, and how its events are read."""

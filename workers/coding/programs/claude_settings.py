@@ -1,0 +1,90 @@
+"""The settings of Claude Code that choose its server: the user's, an administrator's, and a project's."""
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.coding.programs.agent_settings import is_on, read_settings
+from codeconvoy.workers.llm.clouds.cloud import Platform
+from codeconvoy.workers.llm.clouds.credentials import TokenSource
+from codeconvoy.workers.token_command import CACHE_SECONDS
+
+MANAGED = Path("/etc/claude-code")
+"""Holds the settings that an administrator enforces. They override the user's."""
+PLATFORMS = {f"CLAUDE_CODE_USE_{platform.upper()}": platform for platform in Platform}
+SWITCHES = (
+    *PLATFORMS,
+    "CLAUDE_CODE_USE_ANTHROPIC_AWS",
+    "CLAUDE_CODE_USE_ANTHROPIC_GOOGLE_CLOUD",
+    "CLAUDE_CODE_USE_GATEWAY",
+)
+"""All variables that turn Claude Code away from Anthropic's API."""
+
+
+class ClaudeSettings(msgspec.Struct, rename="camel", omit_defaults=True):
+    """The fields of a settings file that concern the model's server."""
+
+    env: dict[str, object] = {}
+    api_key_helper: str = ""
+    aws_auth_refresh: str = ""
+    aws_credential_export: str = ""
+    gcp_auth_refresh: str = ""
+    model_overrides: dict[str, str] = {}
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """The values of `env` as text."""
+        return {name: str(value) for name, value in self.env.items()}
+
+    def key_helper(self, variables: Mapping[str, str]) -> TokenSource | None:
+        """Return `apiKeyHelper` as a source of tokens; None if it is not set."""
+        if not self.api_key_helper:
+            return None
+        ms = variables.get("CLAUDE_CODE_API_KEY_HELPER_TTL_MS", "")
+        return TokenSource(
+            setting="apiKeyHelper",
+            command=self.api_key_helper,
+            seconds=int(ms) / 1000 if ms.isdecimal() else CACHE_SECONDS,
+            environment=self.variables,
+        )
+
+
+def managed_settings_files() -> list[Path]:
+    """Return the files with an administrator's settings. Later ones override earlier ones."""
+    return [*MANAGED.glob("managed-settings.json"), *sorted(MANAGED.glob("managed-settings.d/*.json"))]
+
+
+def read_claude_settings(directory: Path) -> ClaudeSettings:
+    """Return the user's settings with the managed ones on top.
+
+    Raises:
+        BadInput: a file can't be read.
+    """
+    merged = ClaudeSettings()
+    for path in (directory / "settings.json", *managed_settings_files()):
+        read = read_settings(path, ClaudeSettings)
+        read.env, read.model_overrides = merged.env | read.env, merged.model_overrides | read.model_overrides
+        values = {name: value for name, value in msgspec.structs.asdict(read).items() if value}
+        merged = msgspec.structs.replace(merged, **values)
+    return merged
+
+
+def project_variables(start: Path) -> dict[str, tuple[Path, str]]:
+    """Return the file and the value of each variable in the settings of the surrounding project."""
+    settings: dict[str, tuple[Path, str]] = {}
+    for folder in (start, *start.parents):
+        for path in (folder / ".claude/settings.local.json", folder / ".claude/settings.json"):
+            with suppress(BadInput):  # a file that can't be read names no server
+                variables = read_settings(path, ClaudeSettings).variables
+                settings = {name: (path, value) for name, value in variables.items()} | settings
+        if os.path.exists(folder / ".git"):
+            break
+    return {
+        name: setting
+        for name, setting in settings.items()
+        if (is_on(setting[1]) if name in SWITCHES else setting[1])
+    }

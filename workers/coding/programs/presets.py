@@ -1,0 +1,198 @@
+"""How each coding agent is run: its command line, its environment, and its events."""
+
+import json
+import shlex
+import tomllib
+from collections.abc import Mapping, Sequence
+from functools import cache
+from importlib.resources import files
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.coding.programs.printed_events import EventPaths
+
+Api = Literal["anthropic", "openai", "gemini"]
+
+
+class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The login of a subscription, with which a program needs no key."""
+
+    directory: str
+    """The directory of the login, relative to the program's home."""
+    files: tuple[str, ...]
+    """The files of that directory that hold the login."""
+    variable: str
+    """Names another directory, in the program's environment."""
+    check: tuple[str, ...]
+    """Arguments with which the program exits with status 0 if it is logged in."""
+    renew: str
+    """The command that logs in."""
+    token: str
+    """The variable for the token that the vendor offers for unattended use."""
+    servers: tuple[str, ...]
+    """The URLs that the program calls with that token."""
+    remedy: str
+    """How a user without a key sets up a subscription."""
+
+    def directory_in(self, environment: Mapping[str, str]) -> Path:
+        """Return the program's directory for the user who has these environment variables."""
+        home = Path(environment.get("HOME") or "/nonexistent")
+        return Path(environment.get(self.variable) or home / self.directory)
+
+
+class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The instructions and preferences of a program's user. Nothing here may hold credentials."""
+
+    directory: str
+    """The directory of these files, relative to the program's home."""
+    paths: tuple[str, ...]
+    """Globs for files and folders of that directory."""
+    home_paths: tuple[str, ...] = ()
+    """The same, of the home."""
+    settings: str = ""
+    """A JSON or TOML file of the directory, of which only `keys` are taken."""
+    keys: tuple[str, ...] = ()
+    variables: tuple[str, ...] = ()
+    """Taken from the environment, and from the table `env` of the settings."""
+
+
+class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """How a program is run as an agent. The texts have places to fill in: see `presets.toml`."""
+
+    title: str
+    program: str
+    install: str = ""
+    """The command that installs it."""
+    api: Api = "openai"
+    """The API by which the program calls its model."""
+    argv: tuple[str, ...]
+    choose: tuple[str, ...] = ()
+    """Arguments that name a model, if the role does. Empty: its program has no default."""
+    connect: tuple[str, ...] = ()
+    """Arguments that lead it to the worker, unless it has a login."""
+    offline: tuple[str, ...] = ()
+    """Arguments that turn its web search off."""
+    resume: tuple[str, ...] = ()
+    """Empty: each of its sessions is a new one."""
+    stdin_line: str = ""
+    environment: Mapping[str, str] = {}
+    files: Mapping[str, str] = {}
+    """Contents by path, in its home."""
+    session: str = ""
+    """A glob for the program's session files, relative to its home."""
+    events: EventPaths | None = None
+    """None: its output is text."""
+    login: Login | None = None
+    """None: it needs a key."""
+    personal: Personal | None = None
+    has_managed_settings: bool = False
+    """The program follows the rules that an administrator has set for Claude Code."""
+    has_own_arguments: bool = False
+    """A role has given arguments or a program of its own, so `--help` may not list the preset's options."""
+
+    @property
+    def listens(self) -> bool:
+        """Whether the program accepts messages while it runs."""
+        return bool(self.stdin_line)
+
+    @property
+    def needs_model(self) -> bool:
+        """Whether the role has to name a model."""
+        return any("{model}" in text for text in (*self.argv, *self.environment.values()))
+
+
+class PresetValues(msgspec.Struct, frozen=True, kw_only=True):
+    """The values of the placeholders in a preset."""
+
+    url: str
+    """The address of the model; empty if the program uses its login."""
+    key: str
+    """The key that the proxy expects. It is not a real key."""
+    model: str
+    session: str = ""
+    """The session to resume; empty starts a new one."""
+    message: str = ""
+
+
+class Start(msgspec.Struct, frozen=True, kw_only=True):
+    """How a program is started."""
+
+    argv: tuple[str, ...]
+    environment: Mapping[str, str]
+    files: Mapping[str, str]
+    stdin: bytes
+    """The first input of the program."""
+
+
+def start_of(preset: Preset, places: PresetValues) -> Start:
+    """Return the command that starts or resumes a session."""
+    values = {name: getattr(places, name) for name in places.__struct_fields__}
+    groups = {
+        "{resume}": preset.resume if places.session else (),
+        "{choose}": preset.choose if places.model else (),
+        "{connect}": preset.connect if places.url else (),
+        "{offline}": preset.offline,
+    }
+    environment = {
+        name: value
+        for name, value in preset.environment.items()
+        if places.url or not ("{url}" in value or "{key}" in value)
+    }
+    arguments = [expanded for argument in preset.argv for expanded in groups.get(argument, (argument,))]
+    in_argv = any("{message}" in argument for argument in preset.argv)
+    return Start(
+        argv=(preset.program, *(_filled(argument, values) for argument in arguments)),
+        environment={name: _filled(value, values) for name, value in environment.items()},
+        files={path: _filled(content, values) for path, content in preset.files.items()},
+        stdin=b"" if in_argv else encode_message(preset, places.message),
+    )
+
+
+def encode_message(preset: Preset, message: str) -> bytes:
+    """Return a message as the program reads it on its stdin."""
+    if not preset.stdin_line:
+        return message.encode()
+    return preset.stdin_line.replace("{message}", json.dumps(message)).encode() + b"\n"
+
+
+def _filled(text: str, values: Mapping[str, str]) -> str:
+    for name, value in values.items():
+        text = text.replace(f"{{{name}}}", value)
+    return text
+
+
+@cache
+def presets() -> Mapping[str, Preset]:
+    text = files(__package__).joinpath("presets.toml").read_text()
+    return decoding.convert(tomllib.loads(text), dict[str, Preset])
+
+
+def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
+    """Return a role's preset: a built-in one by `name`, or the user's own program in `argv`.
+
+    If both are given, `argv` replaces the preset's command. Errors name the options `field`.
+
+    Raises:
+        BadInput: the preset is unknown, or neither `name` nor `argv` is set.
+    """
+    known = presets()
+    if name and name not in known:
+        raise BadInput(f"{field}.preset", f"unknown preset {name!r}", f"Use one of: {', '.join(known)}")
+    if not argv:
+        if not name:
+            raise BadInput(
+                f"{field}.preset", "no program is set", f"Use one of: {', '.join(known)}, or set argv"
+            )
+        return known[name]
+    program, *arguments = argv
+    if name:
+        words = (*arguments, *known[name].argv)
+        return msgspec.structs.replace(
+            known[name], program=program, argv=words, has_own_arguments=bool(arguments)
+        )
+    title = " ".join(shlex.join(argv).split())[:60]  # the first line of a reason must hold more than a script
+    return Preset(title=title, program=program, argv=tuple(arguments), has_own_arguments=True)

@@ -1,0 +1,220 @@
+"""Parses the events that a coding agent prints: JSON lines, with paths from its preset."""
+
+import json
+import re
+from collections.abc import Iterator
+from functools import cache
+from typing import Any
+
+import jmespath
+import msgspec
+from jmespath.exceptions import JMESPathTypeError
+from jmespath.parser import ParsedResult
+
+from codeconvoy.schemas.findings import REASON
+from codeconvoy.schemas.results import MAX_ANSWER_CHARS
+from codeconvoy.workers.coding.wording.messages import ANSWER, NOTHING_TO_DO, QUESTION
+from codeconvoy.workers.llm.prompt_store import EntryKind
+
+MAX_STEP_CHARS = 200
+MAX_SUMMARY_CHARS = 2_000
+PREAMBLE_LINES = 5
+MAX_DOLLARS, MAX_TOKENS = 1e6, 2**40
+"""A reported cost above this is implausible, and is ignored."""
+ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
+"""Models like to write it in bold, or as a heading."""
+_QUESTION_MARK = re.compile(rf"^[ #*_`]*{QUESTION}[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
+_CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
+_SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
+"""Any program in the sandbox can write an event, and the id becomes part of a path and an argument."""
+
+
+class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """JMESPath expressions that extract values from an event. Null, false and empty count as absent."""
+
+    session: str = ""
+    """The id of its session."""
+    step: str = ""
+    """The current step: a tool and its subject."""
+    summary: str = ""
+    """The program's latest message."""
+    piece: str = ""
+    """A piece of the latest message, if the program streams it. Consecutive pieces are joined."""
+    ended: str = ""
+    """Whether the program has finished its turn."""
+    failure: str = ""
+    """The reason why the turn has failed."""
+    denied: str = ""
+    """The files and commands that the program was not allowed to use."""
+    cost: str = ""
+    """The cost of the session so far, in dollars. It also applies to the lines of a stored session."""
+    tokens: str = ""
+    """The session's tokens so far, as a list: input, the cached part of the input, and output."""
+    text: str = ""
+    """A message of the agent, for the transcript. Default: `summary`."""
+    output: str = ""
+    """The output of a tool, for the transcript."""
+    limit_ends: str = ""
+    """When the usage limit ends that it has reached, in seconds since the epoch."""
+
+
+class Progress(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a program, from the events that it has printed so far."""
+
+    session: str = ""
+    step: str = ""
+    summary: str = ""
+    has_ended: bool = False
+    failure: str = ""
+    denied: tuple[str, ...] = ()
+    cost_usd: float = 0.0
+    tokens: tuple[int, int, int] = (0, 0, 0)
+    events: int = 0
+    is_piece: bool = False
+    """The last event was a piece of the summary, and more may follow."""
+    answer: str = ""
+    """The last message that was marked as an answer. Of plain text: all output from the mark on."""
+    printed: tuple[tuple[EntryKind, str], ...] = ()
+    """The texts that the last event adds to the transcript."""
+    limit_ends: int = 0
+    last_lines: tuple[str, ...] = ()
+    """The last lines of plain text, up to a question."""
+
+    @property
+    def question(self) -> str:
+        """The question in the last message; empty if it has none, or only quotes one in an answer."""
+        mark = _QUESTION_MARK.search(self.summary)
+        if mark is None or ANSWER_MARK.search(self.summary, 0, mark.start()):
+            return ""
+        return self.summary[mark.end() :].strip()
+
+    @property
+    def preamble(self) -> str:
+        """The text that leads up to the question."""
+        return _QUESTION_MARK.split(self.summary, maxsplit=1)[0].strip() or "\n".join(self.last_lines)
+
+
+def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
+    """Return the progress after one more line of output. A line that is not an event counts as text."""
+    text = line.decode("utf-8", "replace").strip()
+    event = _event(text) if paths is not None else None
+    if event is None or paths is None:
+        if paths is not None or not (text or before.answer):
+            return before
+        answer = before.answer
+        if answer:
+            answer = _limited(f"{answer}\n{line.decode('utf-8', 'replace').rstrip()}")
+        elif ANSWER_MARK.match(text):
+            answer = _limited(text)
+        # Only capitals count, as in the prompt: commands may print the same words in small letters.
+        summary = _limited(text) if NOTHING_TO_DO in text or f"{REASON}:" in text else before.summary
+        if _QUESTION_MARK.match(before.summary):
+            summary = _limited(f"{before.summary}\n{text}")
+        elif _QUESTION_MARK.match(text) and not answer:
+            summary = _limited(text)
+        step = text[:MAX_STEP_CHARS]
+        lines = before.last_lines if _QUESTION_MARK.match(summary) else (*before.last_lines, _limited(text))
+        return msgspec.structs.replace(
+            before,
+            step=step,
+            summary=summary,
+            answer=answer,
+            last_lines=lines[-PREAMBLE_LINES:],
+            events=before.events + 1,
+            printed=((EntryKind.OUTPUT, text),),
+        )
+    try:
+        return _after_event(before, event, paths)
+    except RecursionError:  # any program in the sandbox can write such an event
+        return before
+
+
+def stored_cost(session: bytes, paths: EventPaths | None) -> Progress:
+    """Return the last cost and tokens that a stored session holds."""
+    if paths is not None and paths.tokens:
+        counting = EventPaths(cost=paths.cost, tokens=paths.tokens)
+        for line in reversed(session.splitlines()):
+            if any((line_progress := progress_after(Progress(), line, counting)).tokens):
+                return line_progress
+    return Progress()
+
+
+def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> Progress:
+    fields = {name: _search(path, event) for name, path in msgspec.structs.asdict(paths).items() if path}
+    piece = _encodable(str(fields.get("piece") or ""))
+    whole = (before.summary if before.is_piece else "") + piece if piece else _text(fields.get("summary"))
+    session = _text(fields.get("session"))
+    return Progress(
+        session=session if _SESSION_ID.fullmatch(session) else before.session,
+        step=_text(fields.get("step"))[:MAX_STEP_CHARS] or before.step,
+        summary=_limited(whole) or before.summary,
+        answer=_limited(whole) if ANSWER_MARK.search(whole) else before.answer,
+        has_ended=before.has_ended or bool(fields.get("ended")),
+        failure=_text(fields.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
+        denied=before.denied + tuple(map(_text, fields.get("denied") or ())),
+        cost_usd=_dollars(fields.get("cost")) or before.cost_usd,
+        tokens=_tokens(fields.get("tokens")) or before.tokens,
+        limit_ends=ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends,
+        events=before.events + 1,
+        is_piece=bool(piece),
+        printed=() if piece else tuple(entry for entry in _printed(before, fields) if entry[1]),
+    )
+
+
+def _printed(before: Progress, fields: dict[str, Any]) -> Iterator[tuple[EntryKind, str]]:
+    if before.is_piece:
+        yield EntryKind.AGENT, before.summary
+    yield EntryKind.AGENT, _text(fields.get("text", fields.get("summary")))
+    yield EntryKind.TOOL, _text(fields.get("step"))
+    yield EntryKind.OUTPUT, _text(fields.get("output")) or _text(fields.get("failure"))
+
+
+def _limited(message: str) -> str:
+    return message if len(message) <= MAX_ANSWER_CHARS else message[:MAX_ANSWER_CHARS] + _CUT
+
+
+def _event(text: str) -> dict[str, Any] | None:
+    try:
+        event = json.loads(text)
+    except (ValueError, RecursionError):
+        return None
+    return event if isinstance(event, dict) else None
+
+
+def _search(path: str, event: dict[str, Any]) -> Any:
+    try:
+        return _compiled(path).search(event)
+    except JMESPathTypeError:  # an event of another shape
+        return None
+
+
+@cache
+def _compiled(path: str) -> ParsedResult:
+    return jmespath.compile(path)
+
+
+def _text(value: object) -> str:
+    if isinstance(value, list):
+        return " ".join(filter(None, map(_text, value)))
+    if value is None or value is False:
+        return ""
+    return _encodable(value).strip() if isinstance(value, str) else json.dumps(value)
+
+
+def _encodable(text: str) -> str:
+    """Return the text without half characters: JSON can hold them, and no store takes them."""
+    return text.encode("utf-8", "replace").decode()
+
+
+def _tokens(value: object) -> tuple[int, int, int] | None:
+    match value:
+        case [int(into), int(cached), int(out)] if all(
+            0 <= count < MAX_TOKENS for count in (into, cached, out)
+        ):
+            return (into, cached, out) if into else None
+    return None
+
+
+def _dollars(value: object) -> float:
+    """Return an amount of dollars; 0 if the value is not one."""
+    return float(value) if isinstance(value, int | float) and 0 < value < MAX_DOLLARS else 0.0

@@ -1,0 +1,85 @@
+"""Coding agents that call their vendor themselves, with their user's subscription.
+
+The worker never adds a subscription's token to a request: vendors allow only their own programs to.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from codeconvoy.schemas.deprecated.notices import warn_deprecated
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.workers.coding.programs.presets import Login, presets
+from codeconvoy.workers.llm.provider import Credentials, key_variable
+from codeconvoy.workers.llm.providers.servers import SUBSCRIPTIONS
+
+NOTICE = (
+    "the agent can read the subscription's token. Its cost is known from its own reports, "
+    "so the turns that are running can exceed a budget"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Subscription:
+    """The settings with which an agent calls its vendor directly."""
+
+    servers: tuple[str, ...]
+    """The URLs that it may reach."""
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """Environment variables with the token, unless the files of a login hold it."""
+
+
+def uses_subscription(role: Role) -> bool:
+    options = role.options
+    return role.provider == CODING_AGENT and ("login" in options or options.get("key") in SUBSCRIPTIONS)
+
+
+def vendor_servers(role: Role) -> tuple[str, ...]:
+    """Return the URLs that the agent of a role with a subscription calls."""
+    if "base_url" in role.options and "login" not in role.options:
+        return (role.options["base_url"],)
+    login = _login(role)
+    return login.servers if login else ()
+
+
+def subscription_of(role: Role, credentials: Credentials) -> Subscription | None:
+    """Return the subscription of a role; None if the worker makes its agent's calls.
+
+    Raises:
+        BadInput: the token is missing, or is that of another program.
+    """
+    if not uses_subscription(role):
+        return None
+    if "login" in role.options:
+        return Subscription(vendor_servers(role))
+    name, login = role.options["key"], _login(role)
+    variable, token = key_variable(name), credentials.get(f"{name}:token")
+    if login is None or login.token != variable or not token:
+        reason = f"{variable} is not set, or is not for this program"
+        raise BadInput(f"roles.{role.name}.options.key", reason, "Leave the option out")
+    variables = {variable: token}
+    if url := role.options.get("base_url"):  # Claude Code also takes its token to a gateway
+        variables["ANTHROPIC_BASE_URL"] = url
+    if headers := credentials.get(f"{name}:headers"):
+        variables["ANTHROPIC_CUSTOM_HEADERS"] = headers
+    return Subscription(vendor_servers(role), variables)
+
+
+def check_subscription(role: Role, *, is_own_machine: bool) -> None:
+    """Raise `BadInput` if a shared worker would use a subscription, which is for one person."""
+    if uses_subscription(role) and not is_own_machine:
+        source = "the option login" if "login" in role.options else key_variable(role.options["key"])
+        reason = f"a shared worker can't use a subscription ({source}): it is for one person"
+        remedy = "Give it an API key or a cloud account. If only you use it, set CONVOY_OWN_MACHINE=true"
+        raise BadInput(f"roles.{role.name}", reason, remedy)
+
+
+def warn_of_login(role: Role) -> None:
+    """Log the notice if a role has the deprecated option."""
+    if role.provider == CODING_AGENT and "login" in role.options:
+        warn_deprecated("options.login")
+
+
+def _login(role: Role) -> Login | None:
+    preset = presets().get(role.options.get("preset", ""))
+    return preset.login if preset else None

@@ -1,0 +1,109 @@
+"""Runs a coding agent: a program that works in a checkout of its own."""
+
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from msgspec.structs import replace
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Planned, Worked
+from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PlanWork, ReviewWork, Task, TestWork
+from codeconvoy.workers.agents.contract import Plan
+from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns, Tools
+from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
+from codeconvoy.workers.coding.rounds.editing import edit
+from codeconvoy.workers.coding.rounds.reviewing import add_tests, review
+from codeconvoy.workers.coding.turns.activities import Activity
+from codeconvoy.workers.coding.wording.plan_format import parse_plan, plan_instructions
+from codeconvoy.workers.llm.provider import CallFailed, Failure
+from codeconvoy.workers.tasks.agents.executor import TaskAgent
+from codeconvoy.workers.tasks.agents.proposals import proposal_of
+from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.held_proposals import HeldChange
+
+MAX_UNPAID_JOBS = 100
+
+_Round = Callable[[AgentRuns], Awaitable[Proposed]]
+
+
+class CodingAgent(TaskAgent):
+    """Does tasks with a coding agent."""
+
+    def __init__(self, tools: Tools) -> None:
+        self._tools = tools
+        self._unpaid: deque[tuple[str, str]] = deque(maxlen=MAX_UNPAID_JOBS)
+        """Jobs that found the account empty, with the reason. Their queued tasks start no agent."""
+
+    @override
+    async def close(self) -> None:
+        await self._tools.proxy.close()
+
+    @override
+    async def edit(self, task: Task, work: EditWork) -> Proposed:
+        return await self._run(task, partial(edit, work))
+
+    @override
+    async def review(self, task: Task, work: ReviewWork, held: HeldChange | None) -> Proposed:
+        return await self._run(task, partial(review, work, held))
+
+    @override
+    async def add_tests(self, task: Task, work: AddTestsWork, held: HeldChange) -> Proposed:
+        return await self._run(task, partial(add_tests, work, held))
+
+    @override
+    async def write_test_file(self, task: Task, work: TestWork) -> Proposed:
+        raise AgentError(f"a coding agent can't do {type(work).__name__}")
+
+    @override
+    async def plan(self, task: Task, work: PlanWork) -> Proposed:
+        return await self._run(task, partial(_plan, work))
+
+    async def _run(self, task: Task, do: _Round) -> Proposed:
+        """Do one round, if its model can be paid for. Report its activity, and store its commands' output."""
+        if reason := dict(self._unpaid).get(task.job_id):
+            raise CallFailed(Failure.QUOTA, reason)
+        await self._tools.proxy.check_usage_limits()
+        try:
+            await self._tools.activities.write(task.task_id, Activity())
+            async with CommandOutputs(self._tools.writer, self._tools.redact).recording(task) as log:
+                began = time.monotonic()
+                proposed = await _with_warnings(do, AgentRuns(self._tools, task, log))
+                return replace(proposed, seconds=time.monotonic() - began)
+        except CallFailed as failed:
+            if failed.failure is Failure.QUOTA:
+                self._unpaid.append((task.job_id, failed.reason))
+            raise
+        finally:
+            await self._tools.activities.clear(task.task_id)
+
+
+async def _plan(work: PlanWork, runs: AgentRuns) -> Proposed:
+    """Run the agent until it has written a valid plan. Its edits of the checkout are discarded."""
+    tools, task = runs.tools, runs.task
+    answer = AnswerFile("plan", partial(parse_plan, roles=work.roles))
+    parts = (tools.instructions, task.goal, plan_instructions(answer.path, work.roles))
+    async with runs.open() as run:
+        tasks = await answer.ask(run, "\n\n".join(filter(None, parts)))
+        plan = Plan(tasks, run.usage)
+        return proposal_of(task, plan, Planned(tasks=tasks), tools.agent_id, run.checkout.snapshot)
+
+
+async def _with_warnings(do: _Round, runs: AgentRuns) -> Proposed:
+    """Do a task, and add the requests that its sandbox has refused to its output, and its result or error."""
+    try:
+        proposed = await do(runs)
+    except AgentError as error:
+        if not isinstance(error, CallFailed):
+            error.reason += "".join(f"\nWarning: {warning}" for warning in runs.warnings)
+        raise
+    finally:
+        for warning in runs.warnings:
+            runs.commands.log.note(f"codeconvoy: {warning}")
+    if isinstance(proposed.result, Worked):
+        warnings = tuple(dict.fromkeys(map(runs.tools.redact, runs.warnings)))
+        return replace(proposed, result=replace(proposed.result, warnings=warnings))
+    return proposed

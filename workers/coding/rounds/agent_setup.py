@@ -1,0 +1,219 @@
+"""Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.events import Consistency
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.proposals import StoredResult
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.coding.programs.managed_settings import install_managed_settings
+from codeconvoy.workers.coding.programs.program import AgentProgram
+from codeconvoy.workers.coding.programs.user_setup import UserSetup
+from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
+from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.coding.turns.inbox import Inbox
+from codeconvoy.workers.coding.turns.refused_requests import Refusals
+from codeconvoy.workers.coding.turns.transcript import Transcript
+from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
+from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
+from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.isolation.prepared.prepared import Prepared
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
+from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS, Limits
+from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
+from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
+from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
+from codeconvoy.workers.tasks.checks.preflight.preflight import check_directory
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+HOOKS_SHARE = 6
+"""A run of the hooks may take the task's time divided by this."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tools:
+    """The services that all tasks of a coding agent's role share."""
+
+    program: AgentProgram
+    instructions: str
+    """The role's prompt."""
+    workspaces: Workspaces
+    records: Records
+    checkouts: Checkouts
+    preparations: Preparations
+    proxy: ModelProxy
+    writer: ProposalWriter
+    activities: RedisActivities
+    agent_id: str
+    redact: Redact = PATTERN_REDACTOR
+    user: UserSetup = field(default_factory=UserSetup)
+    jobs: Jobs | None = None
+    """The source of messages for running agents."""
+    transcripts: RedisPrompts | None = None
+    folders: tuple[Path, ...] = ()
+
+    @property
+    def held(self) -> HeldProposals:
+        return HeldProposals(self.checkouts.files, self.records)
+
+
+class AgentRuns:
+    """Opens the runs of one task's agent."""
+
+    def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
+        self.tools, self.task = tools, task
+        self.commands = SnapshotCommands(
+            tools.preparations, CheckSetup.of_task(task), log, job_id=task.job_id
+        )
+        self.warnings: list[str] = []
+        """The requests that the agent's sandbox has refused, and hooks that could not run."""
+
+    def hooks(self, may_write: Callable[[str], bool]) -> AgentHooks:
+        """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
+        task = self.task
+        runner = HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE)
+        return AgentHooks(runner, may_write, self.warnings.append, task.terms.protect)
+
+    @asynccontextmanager
+    async def open(
+        self, draft: StoredResult | None = None, snapshot: int | None = None
+    ) -> AsyncIterator[AgentRun]:
+        """Set up the agent on a snapshot, by default the newest, with the edits of a draft on top."""
+        tools, task, program = self.tools, self.task, self.tools.program
+        newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
+        begun = await tools.activities.begin(task, newest if snapshot is None else snapshot)
+        tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
+        check_directory(tree, task.directory)
+        # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.
+        prepared = await self._run_prepare(tree)
+        warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
+        prepared = warm.files
+        opening = sandbox_for(tree, tools.preparations.policy, self._limits(), self.commands.log, prepared)
+        async with opening as project, AsyncExitStack() as stack:
+            sandbox = project.sandbox
+            conflicts: Mapping[str, str] = {}
+            is_strong = task.terms.consistency is Consistency.STRONG
+            overlay = await mount_snapshot(sandbox, tree, prepared, needs_all_reads=is_strong)
+            git = SandboxedGit(sandbox)
+            if draft is None:
+                checkout = await tools.checkouts.open(
+                    task.workspace, sandbox.checkout, begun.snapshot, overlay, git
+                )
+            else:
+                checkout, conflicts = await tools.checkouts.reopen(
+                    sandbox.checkout, draft, begun.snapshot, overlay, git
+                )
+            checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
+            if prepared is not None:
+                await checkout.add_generated(partial(prepared.install, sandbox))
+            origin = Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget)
+            scratch = await asyncio.to_thread(ScratchDirectory)
+            stack.callback(scratch.remove)
+            socket = scratch.path / "model"
+            report = partial(tools.writer.report_delay, task)
+            calls = await stack.enter_async_context(
+                tools.proxy.open(origin, socket, task.deadline_seconds, report)
+            )
+            forwarding = Forwarding(sandbox, program.subscription.servers if program.subscription else ())
+            stack.push_async_callback(forwarding.close)
+            subscription = program.subscription
+            url = "" if subscription else await forwarding.to_socket(socket)
+            personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
+            self.warnings += await sandbox.in_thread(install_managed_settings, program.preset, sandbox)
+            variables = await (
+                forwarding.to_internet(sandbox.policy.refused)
+                if program.has_internet
+                else forwarding.to_registries()
+            )
+            stack.callback(lambda: self.warnings.extend(forwarding.failures))
+            await self._start_services(project, has_edits=draft is not None)
+            await stack.enter_async_context(project.services.restarting())
+            for name in variables.keys() & {"no_proxy", "NO_PROXY"}:  # services are on the loopback, too
+                variables[name] = ",".join((variables[name], *task.services))
+            run = AgentRun(
+                program=program,
+                task=task,
+                sandbox=sandbox,
+                checkout=checkout,
+                calls=calls,
+                activities=tools.activities,
+                url=url,
+                variables={**variables, **personal, **(subscription.variables if subscription else {})},
+                conflicts=conflicts,
+                is_repeated=begun.is_again,
+                inbox=self._inbox(),
+                record=await self._start_transcript(stack),
+                refusals=Refusals(forwarding.failures),
+                folders=tools.folders,
+            )
+            try:
+                yield run
+            except AgentError as error:
+                error.usage = run.usage
+                raise
+
+    def _inbox(self) -> Inbox:
+        jobs, task = self.tools.jobs, self.task
+        if jobs is None or not kind_of(task.work).takes_messages:
+            return Inbox()
+        return Inbox(task.messages, partial(jobs.messages, task.job_id, task.task_id))
+
+    async def _start_transcript(self, stack: AsyncExitStack) -> Callable[[EntryKind, str], None]:
+        """Return the function that adds a text to the transcript, which is stored until `stack` closes."""
+        tools, task = self.tools, self.task
+        if tools.transcripts is None:
+            return lambda kind, text: None
+        store = partial(tools.transcripts.add_to_transcript, task.workspace, task.task_id)
+        transcript = Transcript(store, task.round, tools.writer.now, tools.redact)
+        await stack.enter_async_context(transcript.recording())
+        return transcript.add
+
+    async def _start_services(self, project: ProjectSandbox, has_edits: bool) -> None:
+        """Start the job's services. A draft may have broken one, and then its agent has to repair it."""
+        try:
+            await project.start_services(self.task.services, self.task.directory)
+        except ServiceFailed as failed:
+            if not has_edits:
+                raise AgentError(f"no agent was started, because {failed.reason}", retryable=True) from failed
+
+    def _limits(self) -> Limits:
+        program = self.tools.program
+        return replace(
+            FOR_CHECKOUTS,
+            wall_seconds=math.inf,  # the task's handler keeps its time, which outages extend
+            cpu_seconds=self.task.deadline_seconds,
+            memory_bytes=program.memory_bytes,
+            disk_bytes=program.memory_bytes,
+            processes=program.processes,
+            file_bytes=program.memory_bytes,
+        )
+
+    async def _run_prepare(self, tree: SnapshotTree) -> Prepared | None:
+        """Run `prepare` for an agent. If a landed change has broken it, the agent gets the base's result."""
+        try:
+            return await self.commands.prepare(tree)
+        except AgentError as error:
+            if error.retryable or tree.number == 0:
+                raise
+        self.commands.log.note("[the agent starts with the result of the base commit instead]")
+        return await self.commands.prepare(await self.tools.checkouts.snapshots.read(self.task.workspace, 0))

@@ -1,0 +1,75 @@
+"""Reads a coding agent's structured answer, such as a vote or a plan, from a JSON file in its home.
+
+The file is outside the checkout, so neither a file of the repository nor quoted text can pass for the answer.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
+from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+
+MAX_ANSWER_BYTES = 1_000_000
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerFile(Generic[T]):
+    """One kind of structured answer."""
+
+    noun: str
+    parse: Callable[[bytes], T]
+    """Raises `BadInput` or `msgspec.DecodeError` if the answer is not valid."""
+
+    @property
+    def path(self) -> str:
+        """The path of the file, for messages to the agent."""
+        return f"~/convoy-{self.noun}.json"
+
+    async def ask(
+        self, run: AgentRun, description: str, check: Callable[[T], Awaitable[Objection | None]] | None = None
+    ) -> T:
+        """Run the agent until it has written a valid answer. The description must name the path and format.
+
+        `check` may object to an answer that is valid by itself.
+
+        Raises:
+            AgentError: the agent failed, or wrote no valid answer.
+        """
+
+        async def judge(_: Ended) -> T | Objection:
+            answer = self.take(run)
+            if check is not None and answer is not None and not isinstance(answer, Objection):
+                return await check(answer) or answer
+            return self._objection("the file does not exist") if answer is None else answer
+
+        self.take(run)  # `prepare` fills the home, and runs the repository's code
+        return await run.complete(description, judge)
+
+    def take(self, run: AgentRun) -> T | Objection | None:
+        """Read and remove the answer. Return an objection if it is not valid, and None if there is none."""
+        name = self.path.removeprefix("~/")
+        with Directory(run.sandbox.home) as home, suppress(IsADirectoryError):
+            content = home.read(name, MAX_ANSWER_BYTES + 1)
+            home.remove(name)
+        if content is None:
+            return None
+        if len(content) > MAX_ANSWER_BYTES:
+            return self._objection(f"it is larger than {MAX_ANSWER_BYTES:,} bytes")
+        try:
+            return self.parse(content)
+        except (BadInput, msgspec.DecodeError, UnicodeError, RecursionError) as error:
+            return self._objection(str(error))
+
+    def _objection(self, fault: str) -> Objection:
+        return Objection(
+            f"it wrote no valid {self.noun}: {fault}",
+            f"Your {self.noun} can't be used: {fault}\nWrite the whole {self.noun} to {self.path}.",
+        )

@@ -1,0 +1,168 @@
+"""Loads and stores drafts: a coding agent's edits, including those that no proposal can hold."""
+
+import asyncio
+import logging
+import os
+import stat
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager
+
+import msgspec
+import pygit2
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import LeftOut, ProposalRecord, Proposed, StoredResult
+from codeconvoy.schemas.tasks import AddedTests, Task
+from codeconvoy.schemas.votes import HeldProposal
+from codeconvoy.workers.coding.rounds.agent_setup import Tools
+from codeconvoy.workers.coding.wording.messages import rebased_message
+from codeconvoy.workers.coding.wording.review_messages import tests_added_message
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.collecting import Collected, mode_of
+from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.merge.object_store import object_store
+from codeconvoy.workers.runtime.projection.task_records import latest_draft, task_ids
+from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end
+from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
+
+MAX_DRAFT_BYTES = 100_000_000
+"""The most that a draft holds of files' contents."""
+CANCELLED_SECONDS = 10.0
+"""The time for storing the draft of a cancelled task."""
+
+logger = logging.getLogger(__name__)
+
+
+async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) -> StoredResult | None:
+    """Return the draft that the agent continues: of an earlier round or job, or of a stopped worker."""
+    if tools.program.starts_over:
+        return None
+    if earlier := task_ids(task)[1:]:
+        # A cancelled job ends before its agents have stopped and their drafts are stored.
+        await tools.activities.wait_until_ended(earlier)
+    draft = await _take_over(tools, task, await latest_draft(tools.records, task))
+    if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
+        return await _add_tests(tools, task, draft, tests.held)
+    if draft is None or draft.proposal.workspace == task.workspace:
+        return draft
+    newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
+    rebased = await tools.checkouts.rebase(draft, task.workspace, newest)
+    news = rebased_message(rebased.conflicts, rebased.changed)
+    return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
+
+
+async def _take_over(tools: Tools, task: Task, draft: StoredResult | None) -> StoredResult | None:
+    """Return the work of the role that had an escalated task, without a conversation of another program."""
+    if draft is None and task.former is not None and not task.former.has_landed:  # a model leaves no draft
+        record = await tools.records.proposal(task.workspace, task.former.proposal)
+        return (
+            StoredResult(proposal=record, is_draft=True)
+            if record and _is_of_other_role(record, task)
+            else None
+        )
+    if draft is not None and _is_of_other_role(draft.proposal, task):
+        return msgspec.structs.replace(draft, session=None)
+    return draft
+
+
+def _is_of_other_role(record: ProposalRecord, task: Task) -> bool:
+    return isinstance(record.payload, Proposed) and record.payload.role not in ("", task.role)
+
+
+async def _add_tests(tools: Tools, task: Task, draft: StoredResult, held: HeldProposal) -> StoredResult:
+    """Return a draft with the edits of the tester's proposal, which contains the draft's own."""
+    tested = await tools.held.read(task.workspace, held)
+    rebased = await tools.checkouts.rebase(draft, task.workspace, held.snapshot)
+    record = rebased.draft.proposal
+    assert isinstance(record.payload, Proposed), "a draft holds edits"
+    own = {(edit.path, edit.result) for edit in record.payload.edits}
+    added = [edit.path for edit in tested.edits if (edit.path, edit.result) not in own]
+    news = filter(None, (rebased_message({}, rebased.changed), tests_added_message(added)))
+    payload = msgspec.structs.replace(record.payload, edits=tested.edits)
+    record = msgspec.structs.replace(record, payload=payload)
+    return msgspec.structs.replace(rebased.draft, proposal=record, objection="\n\n".join(news))
+
+
+@asynccontextmanager
+async def storing_draft(
+    store: Callable[[], Awaitable[None]], task_id: str, ends: float
+) -> AsyncIterator[None]:
+    """Call `store` however the block ends. If storing fails, the block's result or error still counts."""
+    clock, was_cancelled = asyncio.get_running_loop().time, False
+    try:
+        yield
+    except asyncio.CancelledError:
+        was_cancelled = True
+        raise
+    finally:
+        # The result itself must be back before the deadline: its handler stores it however long that takes.
+        seconds = CANCELLED_SECONDS if was_cancelled else max((ends - clock()) / 2, CANCELLED_SECONDS)
+        await run_to_end(_store_within(store, task_id, seconds), CANCELLED_SECONDS)
+
+
+async def _store_within(store: Callable[[], Awaitable[None]], task_id: str, seconds: float) -> None:
+    try:
+        async with asyncio.timeout(seconds):
+            await retry_while_unavailable(store, STORE_SECONDS, f"storing the draft of task {task_id}")
+    except TimeoutError:
+        logger.warning("the draft of task %s could not be stored within %.0f s", task_id, seconds)
+    except Exception:
+        logger.exception("the draft of task %s could not be stored", task_id)
+
+
+async def collect_unfinished(checkout: Checkout) -> tuple[Collected, tuple[LeftOut, ...]]:
+    """Return the edits of an agent that has failed, and patches of those that can't be proposed."""
+    collected = await checkout.collect(MAX_DRAFT_BYTES)
+    room = MAX_DRAFT_BYTES - sum(len(edit.content or b"") for edit in collected.edits)
+    left_out = await asyncio.to_thread(tuple, left_out_patches(checkout, collected.left_out, room))
+    room -= sum(len(file.patch) for file in left_out)
+    for file in await find_side_work(checkout, collected.edits):
+        room -= len(file.patch)
+        left_out += (file if room >= 0 else msgspec.structs.replace(file, patch=b""),)
+    return collected, left_out
+
+
+def left_out_patches(checkout: Checkout, reasons: Mapping[str, str], room: int) -> Iterator[LeftOut]:
+    """Yield each file that can't be proposed, with its patch while that fits into `room` bytes."""
+    with Directory(checkout.path) as directory:
+        for path, reason in sorted(reasons.items()):
+            patch = _patch(checkout, directory, path, room)
+            room -= len(patch)
+            yield LeftOut(path=stored_name(checkout, path), reason=reason, patch=patch)
+
+
+def stored_name(checkout: Checkout, path: str) -> str:
+    """Return a path as a record may hold it: valid UTF-8, and without a secret."""
+    return checkout.secrets.safe_name(path).encode(errors="backslashreplace").decode()
+
+
+def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> bytes:
+    """Return the edit of one file; empty if it is too large, or git can't express it."""
+    status, after = _stat(directory, path), None
+    if status is not None:
+        after = directory.read(path, status.st_size) if status.st_size <= room else None
+        if after is None or checkout.secrets.why_refused(path, after):
+            return b""
+    before = checkout.content_of(path)
+    old = {} if before is None else {path: checkout.tree.files.get(path, Entry(blob=blob_id(before)))}
+    new = {} if status is None or after is None else {path: Entry(blob=blob_id(after), mode=mode_of(status))}
+    with object_store() as store:
+        store.add(before or b"")
+        store.add(after or b"")
+        try:
+            return store.patch(store.tree(old), store.tree(new))
+        except (pygit2.GitError, ValueError):  # git refuses the name
+            return b""
+
+
+def _stat(directory: Directory, path: str) -> os.stat_result | None:
+    """Return the status of a file; None if it was deleted, or replaced by a directory."""
+    parent, _, name = path.rpartition("/")
+    try:
+        with directory.folder(parent) as folder:
+            status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+    except OSError:
+        return None
+    return None if stat.S_ISDIR(status.st_mode) else status

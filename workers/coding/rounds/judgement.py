@@ -1,0 +1,150 @@
+"""Judges a coding agent's edits. Its exit status is not enough: that is 0 even if every edit was denied.
+
+Nothing here parses a file: only the project's check knows whether code is valid.
+"""
+
+from collections.abc import Sequence
+from textwrap import shorten
+
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.globs import compile_globs, matches
+from codeconvoy.schemas.proposals import LeftOut
+from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.workspace.protection import protected_paths
+from codeconvoy.workers.agents.prompt_parts import INTENDED
+from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
+from codeconvoy.workers.coding.turns.agent_run import Objection
+from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collected
+from codeconvoy.workers.merge.markers import has_conflict, new_marker, original_of, without_examples
+from codeconvoy.workers.merge.restoration import MARKED, Undoing
+from codeconvoy.workers.redact import OUT_OF_GIT
+
+_MAX_NAMED_CHARS = 1_200
+"""A job cuts long reasons, and the command that prints the patch comes after the paths."""
+
+
+def judge_edits(
+    task: Task, work: EditWork, ended: Ended, checkout: Checkout, collected: Collected
+) -> Objection | None:
+    """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
+    if undecided := [edit.path for edit in collected.edits if edit.before is None and original_of(edit.path)]:
+        return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
+    agent_text = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
+    is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in agent_text.splitlines())
+    marked = [
+        edit.path
+        for edit in collected.edits
+        if edit.content is not None
+        and leaves_conflict(edit.path, checkout.content_of(edit.path), edit.content, is_intended=is_intended)
+    ]
+    return objection_to(task, work, ended, collected, marked)
+
+
+def leaves_conflict(path: str, before: bytes | None, after: bytes, *, is_intended: bool) -> bool:
+    """Return whether an edit leaves a conflict unresolved.
+
+    A conflict with the work of others always counts. Other markers may be a fixture or an example, and no
+    merge has put them into a new file.
+    """
+    if has_conflict(after) and not has_conflict(before or b""):
+        return True
+    if before is None or is_intended:
+        return False
+    return bool(new_marker(without_examples(path, after), (before,)))
+
+
+def objection_to(
+    task: Task, work: EditWork, ended: Ended, collected: Collected, marked: Sequence[str]
+) -> Objection | None:
+    """Return why an agent's edits can't be proposed; None if they can. `marked` files hold conflicts."""
+    progress, paths = ended.progress, [edit.path for edit in collected.edits]
+    if progress.denied and not (paths or progress.answer):
+        named = messages.listed(progress.denied)
+        return Objection(f"it was not allowed to use {named}", messages.denied_message(progress.denied))
+    if protected := protected_edits(task, collected):
+        return protected
+    if outside := outside_of(task, work, paths):
+        return Objection(
+            f"it edits {messages.listed(outside)}", messages.outside_message(outside, task, work)
+        )
+    if excess := _excess(collected):
+        reason = f"its edits are too large: {excess}"
+        return Objection(reason, messages.too_large_message(excess), is_final=True)
+    if marked:
+        named = messages.listed(marked)
+        return Objection(f"it left a conflict marker in {named}", messages.markers_message(named))
+    has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
+    if collected.left_out:
+        named = messages.listed(messages.with_reasons(collected.left_out))
+        brief = _brief(named, len(collected.left_out))
+        has_secret = any(OUT_OF_GIT in why for why in collected.left_out.values())
+        message = messages.secret_message(named) if has_secret else messages.left_out_message(named)
+        return Objection(f"these edits can't land: {brief}", message, is_final=True)
+    if not has_work:
+        summary = progress.summary.strip()[:MAX_QUOTE_CHARS]
+        reason = (
+            f"it changed nothing, and said: {summary}"
+            if summary
+            else "it changed nothing, and did not say why"
+        )
+        return Objection(reason, messages.no_change_message())
+    return None
+
+
+def protected_edits(task: Task, collected: Collected) -> Objection | None:
+    if not (
+        paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in collected.edits))
+    ):
+        return None
+    named = messages.listed(paths)
+    reason = f"it changes protected files: {_brief(named, len(paths))}"
+    return Objection(reason, messages.protected_message(named), is_final=True)
+
+
+def unapplied_work(files: Sequence[LeftOut]) -> Objection:
+    """Object to edits that are only in a stash or on another branch."""
+    named = messages.listed([f"{file.path} ({file.reason})" for file in files])
+    reason = f"it left edits outside its working tree: {_brief(named, len(files))}"
+    return Objection(reason, messages.side_work_message(named), is_final=True)
+
+
+def undoes_others(undoings: Sequence[Undoing]) -> Objection:
+    """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
+    named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
+    marked = {undoing.path: MARKED for undoing in undoings if undoing.question == MARKED}
+    message = messages.conflict_message(marked) if marked else ""
+    return Objection(f"it would undo the work of others in {named}", message)
+
+
+def _brief(named: str, count: int) -> str:
+    return shorten(named, _MAX_NAMED_CHARS, placeholder=f" … ({count} paths in all)")
+
+
+def _excess(collected: Collected) -> str:
+    """Describe how the edits are over a limit; empty if they are not."""
+    if unread := [path for path, why in collected.left_out.items() if why == TOO_LARGE]:
+        return too_many_bytes(
+            {edit.path: len(edit.content) for edit in collected.edits if edit.content}, unread
+        )
+    return too_many_files([edit.path for edit in collected.edits])
+
+
+def failed_check(command: str, output: str, cause: str, failed_tests: Sequence[str]) -> Objection:
+    message = messages.check_message(command, output, cause)
+    reason = f"the check fails with its edits: {cause}"
+    return Objection(reason, message, check_cause=cause, failed_tests=failed_tests)
+
+
+def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:
+    """Return the paths that the task may not write."""
+    if work.tests is not None:
+        paths = [path for path in paths if not matches(work.tests.writes, path)]
+    if task.path:
+        return [path for path in paths if path not in (task.path, *work.also)]
+    if not work.writes:
+        return []
+    allowed = compile_globs(work.writes, "writes")
+    return [path for path in paths if not any(spec.match_file(path) for spec in allowed)]

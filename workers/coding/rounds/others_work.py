@@ -1,0 +1,248 @@
+"""Keeps a coding agent from undoing what others have landed since it began, unless it does so after a notice.
+
+Nothing here depends on what the agent has read. A search, a backup or a test run reads files that its model
+never sees, and the model then writes them from memory.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Notice, Proposed, StoredResult
+from codeconvoy.schemas.results import Overlap, Worked
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.coding.wording.undo_notice import BY_HOOK, notice_message
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.isolation.snapshots.update import FileChange
+from codeconvoy.workers.merge.file_history import FileVersion, HistoryStep
+from codeconvoy.workers.merge.markers import drop_settled, has_conflict, original_of, take_own_side
+from codeconvoy.workers.merge.restoration import ConcurrentWork, Undoing
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.task_records import task_ids
+from codeconvoy.workers.tasks.agents.concurrent_work import (
+    BRANCH_TITLE,
+    notices_of,
+    overlaps_of,
+    read_concurrent_work,
+    steps_of,
+    with_overlaps,
+)
+
+Edits = Mapping[str, FileChange]
+
+
+@dataclass(frozen=True, slots=True)
+class Reconciled:
+    """An agent's edits, with the work of others that they lacked."""
+
+    collected: Collected
+    writes: Sequence[FileChange]
+    """The files in which `collected` differs from the checkout."""
+    restored: Sequence[Undoing]
+    overlaps: Sequence[Overlap]
+    notice: str
+    """The message that explains `restored` to the agent."""
+
+    @property
+    def questions(self) -> list[Undoing]:
+        """The files about which the agent has to decide."""
+        return [undoing for undoing in self.restored if undoing.question]
+
+
+class OthersWork:
+    """Tracks the changes that have landed since an agent began, and the notices that it has had of them."""
+
+    def __init__(self, checkouts: Checkouts, task: Task, checkout: Checkout) -> None:
+        self._checkouts, self._task, self._checkout = checkouts, task, checkout
+        self.began = checkout.snapshot
+        """The oldest snapshot whose files the agent may still hold."""
+        self.known: Mapping[str, bytes] = {}
+        """Even older files that it may hold, from another workspace. Empty for a file that did not exist."""
+        self._notices: set[Notice] = set()
+        self._listed = BRANCH_CHANGE - 1
+        """All changes up to this one were listed for an agent that starts over."""
+        self._restored: list[Overlap] = []
+
+    def start_over(self, began: int) -> None:
+        """Begin again without the edits that were made since a snapshot, knowing what has landed since."""
+        self.began, self._listed = began, self._checkout.snapshot
+
+    def resume(self, stored: StoredResult, draft: Proposed, *, has_landed: bool) -> None:
+        """Continue the work of a draft."""
+        if has_landed and stored.session is None:  # the agent holds nothing of that time
+            return
+        self.began, self._notices = draft.start, set(draft.notices)
+        if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
+            self.known = {file.path: file.content for file in stored.session.known}
+        if isinstance(draft.result, Worked) and not has_landed:
+            self._restored = [overlap for overlap in draft.result.overlaps if not overlap.is_undone]
+
+    async def explain_conflicts(self, paths: Collection[str]) -> str:
+        """Return the notice of the changes that conflict with a draft. From now on they may be undone."""
+        if not paths:
+            return ""
+        edits = self._own_side({edit.path: edit for edit in (await self._checkout.collect()).edits}, paths)
+        changes, work = await self._read(edits)
+        restoration = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_notified=None)
+        )
+        undoings = [undoing._replace(question="") for undoing in restoration.undoings]
+        self._notices |= notices_of(undoings)
+        return notice_message(undoings, _purposes(changes), work.contents, is_conflict=True)
+
+    async def reconcile(self, collected: Collected) -> Reconciled:
+        """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""
+        by_path = {edit.path: edit for edit in collected.edits}
+        edits = self._without_settled(by_path)
+        changes, work = await self._read(edits)
+        restoration = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_notified=False)
+        )
+        contents = {**work.contents, **restoration.contents}
+        edits = self._with_files(
+            edits,
+            {
+                path: (entry, contents[entry.blob] if entry else None)
+                for path, entry in restoration.files.items()
+            },
+        )
+        work = replace(work, contents=contents)
+        undone = await asyncio.to_thread(
+            work.restore, _changed(edits), self._guard(changes, is_notified=True)
+        )
+        self._notices |= notices_of(undone.undoings)  # those that were only listed
+        merged = [undoing for undoing in restoration.undoings if not undoing.question]
+        return Reconciled(
+            collected=replace(
+                collected,
+                edits=tuple(edits.values()),
+                reads={path: number for path, number in collected.reads.items() if path not in edits},
+            ),
+            writes=[
+                edits.get(path) or self._unedited(path)
+                for path in by_path.keys() | edits.keys()
+                if by_path.get(path) != edits.get(path)
+            ],
+            restored=restoration.undoings,
+            overlaps=[
+                *overlaps_of(undone.undoings, changes, is_undone=True),
+                *overlaps_of(merged, changes, is_undone=False),
+            ],
+            notice=notice_message(restoration.undoings, _purposes(changes), contents),
+        )
+
+    async def reconcile_again(
+        self, earlier: Reconciled, collected: Collected, changed: Sequence[FileChange]
+    ) -> Reconciled:
+        """Reconcile edits once more, after a hook has `changed` some files: it may undo work as well."""
+        later = await self.reconcile(collected)
+        writes = {write.path: write for write in (*earlier.writes, *changed, *later.writes)}
+        return Reconciled(
+            collected=later.collected,
+            writes=[*writes.values()],
+            restored=[*earlier.restored, *later.restored],
+            overlaps=[*later.overlaps, *(overlap for overlap in earlier.overlaps if not overlap.is_undone)],
+            notice="\n\n".join(filter(None, (earlier.notice, later.notice and BY_HOOK, later.notice))),
+        )
+
+    async def hand_back(self, reconciled: Reconciled) -> None:
+        """Write the restored files to the checkout, for a turn that begins with the notice."""
+        await asyncio.to_thread(self._checkout.write_edits, reconciled.writes)
+        self._notices |= notices_of(reconciled.restored)
+
+    def record(self, proposed: Proposed, reconciled: Reconciled) -> Proposed:
+        """Add to a proposal or draft where its work began, and how it has met the work of others.
+
+        A draft with open questions is stored together with its notice.
+        """
+        asked = notices_of(reconciled.restored) if reconciled.questions else set()
+        overlaps = (*reconciled.overlaps, *self._restored)
+        return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
+
+    def _guard(self, changes: Sequence[Change], *, is_notified: bool | None) -> Callable[[FileVersion], bool]:
+        """Select the changes of others of which the agent has, or has not, had a notice. None: both."""
+        own = {change.number for change in changes if change.task_id in task_ids(self._task)}
+
+        def selects(version: FileVersion) -> bool:
+            notice = Notice(path=version.path, change=version.change)
+            has_notice = version.change <= self._listed or notice in self._notices
+            return version.change not in own and is_notified in (None, has_notice)
+
+        return selects
+
+    async def _read(self, edits: Edits) -> tuple[Sequence[Change], ConcurrentWork]:
+        files, workspace = self._checkouts.files, self._task.workspace
+        changes = await files.workspaces.changes(workspace, self.began, self._checkout.snapshot)
+        contents = {blob_id(content): content for content in self.known.values()}
+        contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
+        steps = [*await self._branch_steps(), *steps_of(changes)]
+        return changes, await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
+
+    async def _branch_steps(self) -> list[HistoryStep]:
+        """Return the difference from the agent's former workspace as one more change."""
+        if not self.known:
+            return []
+        start = (await self._checkouts.snapshots.read(self._task.workspace, self.began)).files
+        changed = []
+        for path, content in self.known.items():
+            after = start.get(path)
+            before = (
+                Entry(blob=blob_id(content), mode=after.mode if after else Mode.FILE) if content else None
+            )
+            if before != after:
+                changed.append(Changed(path, before, after))
+        return [HistoryStep(BRANCH_CHANGE, changed)]
+
+    def _without_settled(self, edits: Edits) -> Edits:
+        """Remove what is left of conflicts that the agent has decided by doing its edit again."""
+        files: dict[str, tuple[Entry | None, bytes | None]] = {}
+        for path, edit in edits.items():
+            if edit.before is None and original_of(path) in edits:
+                files[path] = None, None
+            elif edit.after is not None and has_conflict(edit.content or b""):
+                files[path] = _text(edit.after, drop_settled(edit.content or b""))
+        return self._with_files(edits, files)
+
+    def _own_side(self, edits: Edits, conflicts: Collection[str]) -> Edits:
+        """Return the edits as they would be if the agent decided each conflict in its own favour."""
+        files: dict[str, tuple[Entry | None, bytes | None]] = dict.fromkeys(
+            {*conflicts} - edits.keys(), (None, None)
+        )
+        for path, edit in edits.items():
+            if edit.before is None and (original := original_of(path)):
+                files |= {path: (None, None), original: (edit.after, edit.content)}
+            elif edit.after is not None and path in conflicts:
+                files[path] = _text(edit.after, take_own_side(edit.content or b""))
+        return self._with_files(edits, files)
+
+    def _with_files(self, edits: Edits, files: Mapping[str, tuple[Entry | None, bytes | None]]) -> Edits:
+        tree = self._checkout.tree.files
+        changed = {path: FileChange(path, tree.get(path), *file) for path, file in files.items()}
+        return {path: edit for path, edit in {**edits, **changed}.items() if edit.before != edit.after}
+
+    def _unedited(self, path: str) -> FileChange:
+        entry = self._checkout.tree.files.get(path)
+        return FileChange(path, entry, entry, self._checkout.content_of(path))
+
+
+def _text(entry: Entry, content: bytes) -> tuple[Entry, bytes]:
+    return Entry(blob=blob_id(content), mode=entry.mode), content
+
+
+def _changed(edits: Edits) -> list[Changed]:
+    return [Changed(edit.path, edit.before, edit.after) for edit in edits.values()]
+
+
+def _purposes(changes: Sequence[Change]) -> Mapping[int, str]:
+    return {BRANCH_CHANGE: BRANCH_TITLE} | {change.number: purpose_of(change) for change in changes}
+
+
+def purpose_of(change: Change) -> str:
+    """Return what a change was made for, on one line."""
+    return " ".join((change.message or change.summary or change.role).split())[:MAX_QUOTE_CHARS]

@@ -1,0 +1,143 @@
+"""Runs a coding agent that reviews a change, arbitrates a split vote, or adds tests to a change."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+
+import msgspec
+from msgspec.structs import replace
+
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.named_checks import (
+    shell_line,
+)
+from codeconvoy.schemas.proposals import Proposed, StoredResult
+from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
+from codeconvoy.workers.agents.contract import Vote, WholeChange
+from codeconvoy.workers.agents.prompt_parts import discussion_parts
+from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
+from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns
+from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
+from codeconvoy.workers.coding.rounds.judgement import protected_edits
+from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
+from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.coding.wording import review_messages
+from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed, no_change_message
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.snapshots.update import FileChange
+from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of, result_of_review
+from codeconvoy.workers.tasks.held_proposals import HeldChange, change_of_file
+
+
+class _WrittenVote(msgspec.Struct, frozen=True):
+    approved: bool
+    comments: tuple[str, ...] | str = ()
+
+
+def _parse_vote(content: bytes) -> Vote:
+    vote = decoding.from_json(content, type=_WrittenVote)
+    comments = tuple(filter(str.strip, (vote.comments,) if isinstance(vote.comments, str) else vote.comments))
+    if not vote.approved and not comments:
+        raise BadInput("comments", "a rejection needs a reason", "Write what the author has to change")
+    return Vote(vote.approved, comments)
+
+
+VOTE = AnswerFile("vote", _parse_vote)
+
+
+async def review(work: ReviewWork, held: HeldChange | None, runs: AgentRuns) -> Proposed:
+    """Return the agent's vote on a held proposal, or on the changes of one file."""
+    tools, task = runs.tools, runs.task
+    opening = _open_file(runs, work.since) if held is None else _open_held(runs, held)
+    async with opening as (run, change):
+        if work.earlier_votes:
+            _write_to_home(run, review_messages.DISCUSSION_FILE, discussion_parts(work)[1])
+        if work.ballots:
+            _write_to_home(run, review_messages.VOTES_FILE, "\n\n".join(map(str, work.ballots)))
+        description = review_messages.review_message(task, work, tools.instructions, change, VOTE.path)
+        vote = await VOTE.ask(run, description, partial(_judge_vote, run, await run.checkout.collect()))
+        snapshot = run.checkout.snapshot
+        reads = {task.path: snapshot} if task.path else {}
+        answer = Vote(vote.approved, vote.comments, run.usage)
+        return proposal_of(task, answer, result_of_review(work, vote), tools.agent_id, snapshot, (), reads)
+
+
+async def _judge_vote(run: AgentRun, initial: Collected, vote: Vote) -> Objection | None:
+    """Object to an approval of other files than those that would land."""
+    if vote.approved and (edited := _differences(initial, await run.checkout.collect())):
+        return Objection(f"it edited {listed(edited)}", review_messages.edited_message(edited, VOTE.path))
+    return None
+
+
+async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Proposed:
+    """Return a held proposal together with the tests that the agent has written for it."""
+    tools, task = runs.tools, runs.task
+    view = await tools.workspaces.view(task.workspace)
+    async with _open_held(runs, held) as (run, change):
+        check = shell_line(view.base.check) if view else ""
+        description = review_messages.tester_message(task, tools.instructions, change, work.writes, check)
+        hooks = runs.hooks(partial(matches, work.writes))
+        judge = partial(_judge_tests, run, hooks, await run.checkout.collect(), work.writes)
+        tests: Sequence[FileChange] = await run.complete(description, judge)
+        version = partial(tools.held.files.version, task.workspace, change=work.held.snapshot)
+        edits = [edit_of(task, test, (await version(test.path)).offset) for test in tests]
+        return held.with_tests(edits, run.usage)
+
+
+async def _judge_tests(
+    run: AgentRun, hooks: AgentHooks, initial: Collected, writes: Sequence[str], ended: Ended
+) -> Sequence[FileChange] | Objection:
+    collected, refusal = await run.checkout.collect(), None
+    if _differences(initial, collected):
+        collected, changed, refusal = await hooks.apply(run.checkout, collected)
+        await asyncio.to_thread(run.checkout.write_edits, changed)
+    if protected := protected_edits(run.task, collected):
+        return protected
+    edited = _differences(initial, collected)
+    tests = {
+        edit.path: edit for edit in collected.edits if edit.after is not None and matches(writes, edit.path)
+    }
+    if others := [path for path in edited if path not in tests]:
+        return Objection(
+            f"it may not change {listed(others)}", review_messages.no_test_message(others, writes)
+        )
+    # In a later review, the change may have the tests of an earlier one.
+    if not tests and NOTHING_TO_DO not in ended.progress.summary.upper():
+        return Objection("it wrote no tests, and did not say why", no_change_message())
+    return refusal or [tests[path] for path in edited]
+
+
+def _differences(initial: Collected, collected: Collected) -> list[str]:
+    """Return the paths that an agent has changed in a checkout that had edits from the start."""
+    before, after = ({(edit.path, edit.after) for edit in side.edits} for side in (initial, collected))
+    return sorted(
+        {path for path, _ in before ^ after} | (collected.left_out.keys() - initial.left_out.keys())
+    )
+
+
+@asynccontextmanager
+async def _open_held(runs: AgentRuns, held: HeldChange) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
+    """Set up the agent with a held proposal as the uncommitted edits of its checkout."""
+    snapshot = held.reference.snapshot
+    record = runs.tools.writer.record(runs.task, replace(held.proposed, snapshot=snapshot))
+    async with runs.open(StoredResult(proposal=record), snapshot) as run:
+        _write_to_home(run, review_messages.DIFF_FILE, held.change.diff)
+        yield run, held.change
+
+
+@asynccontextmanager
+async def _open_file(runs: AgentRuns, since: int) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
+    """Set up the agent on the newest snapshot, with the changes of the task's file after `since`."""
+    async with runs.open() as run:
+        change = await change_of_file(runs.tools.held.files, runs.task, since, run.checkout.snapshot)
+        _write_to_home(run, review_messages.DIFF_FILE, change.diff)
+        yield run, change
+
+
+def _write_to_home(run: AgentRun, name: str, text: str) -> None:
+    with Directory(run.sandbox.home) as home:
+        home.write(name, text.encode())

@@ -1,0 +1,77 @@
+"""Keeps files from being dropped or added unseen: names them to the agent, and lists them for the user."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.proposals import IGNORED, MAX_EDITS, LeftOut, Proposed, StoredResult
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.coding.rounds.drafts import left_out_patches, stored_name
+from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+
+MAX_IGNORED_FILES = 200
+MAX_IGNORED_BYTES = 4_000_000
+"""The most that a draft holds of ignored files. Those that don't fit are only named."""
+
+
+class UnseenFiles:
+    """Tracks the new and the ignored files of a task from turn to turn, and from round to round."""
+
+    def __init__(self, checkout: Checkout) -> None:
+        self._checkout = checkout
+        self.named: tuple[str, ...] = ()
+        """The files that a notice has named to the agent."""
+        self.ignored: tuple[LeftOut, ...] = ()
+        """The ignored files for the draft, including those of earlier rounds, whose checkouts are gone."""
+        self._earlier_new: Sequence[str] = ()
+        self._earlier_ignored: Sequence[LeftOut] = ()
+        self._has_notice = False
+
+    def continue_draft(self, stored: StoredResult) -> None:
+        """Take over the files of an earlier round."""
+        draft, self.named = stored.proposal.payload, stored.named_files
+        self._earlier_ignored = [file for file in stored.left_out if file.reason == IGNORED]
+        if isinstance(draft, Proposed) and isinstance(draft.result, Worked):
+            self._earlier_new = draft.result.new_files
+
+    def take_notice(self, collected: Collected) -> str:
+        """Return a message about the files that may be dropped or added by mistake; empty if there are none.
+
+        A round has at most one notice, and no file is in two of them. Reads files.
+        """
+        if self._has_notice:
+            return ""
+        ignored = [file.path for file in self._checkout.find_ignored(collected) if file.is_work]
+        has_commit = collected.untracked and self._checkout.commits.messages
+        ignored, untracked = self._unnamed(ignored), self._unnamed(collected.untracked if has_commit else ())
+        self.named += (*ignored, *untracked)[:MAX_EDITS]
+        self._has_notice = bool(ignored or untracked)
+        return messages.unseen_files_message(ignored, untracked)
+
+    def _unnamed(self, paths: Sequence[str]) -> list[str]:
+        return sorted({stored_name(self._checkout, path) for path in paths}.difference(self.named))
+
+    def add_to(self, result: Worked, collected: Collected) -> Worked:
+        """Return the result with the task's new and ignored files, and keep the latter. Reads files."""
+        checkout, edits = self._checkout, {edit.path: edit for edit in collected.edits}
+
+        def is_in_project(path: str) -> bool:
+            return edits[path].after is not None if path in edits else path in checkout.tree.files
+
+        ignored_files = sorted(checkout.find_ignored(collected), key=lambda file: not file.is_work)[
+            :MAX_IGNORED_FILES
+        ]
+        kept, room = dict[str, LeftOut](), MAX_IGNORED_BYTES
+        for ignored_file in ignored_files:  # one by one, so that the agent's work gets room first
+            (file,) = left_out_patches(checkout, {ignored_file.path: IGNORED}, room)
+            kept[file.path], room = file, room - len(file.patch)
+        for file in self._earlier_ignored:
+            if len(kept) < MAX_IGNORED_FILES and not (file.path in kept or is_in_project(file.path)):
+                kept[file.path] = file if len(file.patch) <= room else replace(file, patch=b"")
+                room -= len(kept[file.path].patch)
+        self.ignored = tuple(kept.values())
+        new = {*self._earlier_new, *(edit.path for edit in collected.edits if edit.before is None)}
+        new_files = sorted(filter(is_in_project, new))[:MAX_EDITS]
+        return replace(result, new_files=tuple(new_files), ignored_files=tuple(kept))

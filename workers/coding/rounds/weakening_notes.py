@@ -1,0 +1,69 @@
+"""Tracks the evidence of weakened tests that files don't show: a failed check, and the agent's reason."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.findings import REASON
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.isolation.snapshots.update import FileChange
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.weakening import judge_edits_of, reason_in, with_findings
+from codeconvoy.workers.weakening.judge import Judgement
+
+
+@dataclass(slots=True)
+class WeakeningNotes:
+    """Follows a round from turn to turn, and completes its proposal."""
+
+    run: AgentRun
+    has_failed_check: bool = False
+    early_test_edits: tuple[str, ...] = ()
+    """See `Proposed.early_test_edits`."""
+    reason: str = ""
+    is_explained: bool = False
+    """The reason is about the findings, so a later message on another subject does not replace it."""
+
+    def continue_draft(self, draft: Proposed) -> None:
+        """Take over from an earlier round whose edits have not landed."""
+        self.has_failed_check, self.reason = draft.terms.has_failed_check, draft.reason
+        self.early_test_edits = draft.early_test_edits
+        is_asked_now = self.run.task.terms.was_questioned and not draft.terms.was_questioned
+        self.is_explained = bool(draft.weakened and draft.reason) and not is_asked_now
+
+    def end_turn(self, progress: Progress) -> None:
+        """Take the reason from a turn's last message. A plain program's last line counts if it was asked."""
+        is_reply = self.run.task.terms.was_questioned and self.run.program.preset.events is None
+        message = progress.summary or progress.answer or (progress.step if is_reply else "")
+        is_marked = f"{REASON}:" in message
+        if is_marked or not self.is_explained:
+            self.reason, self.is_explained = reason_in(message) or self.reason, is_marked
+
+    async def note_failed_check(self, edits: Sequence[FileChange], setup: CheckSetup) -> None:
+        """Remember how the tests and the check were edited when the check first failed."""
+        if not self._follows_failure:
+            self.early_test_edits = (await self._judge(edits, setup)).digests
+        self.has_failed_check = True
+
+    async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], setup: CheckSetup) -> Proposed:
+        """Return the proposal of these edits with its findings."""
+        judgement = await self._judge(edits, setup)
+        proposed = with_findings(proposed, judgement, self.reason)
+        if not self._follows_failure:
+            return proposed
+        terms = replace(proposed.terms, has_failed_check=True)
+        early = tuple(
+            path for digest, path in judgement.check_edits.items() if digest in self.early_test_edits
+        )
+        return replace(proposed, terms=terms, early_test_edits=self.early_test_edits, early_check_edits=early)
+
+    @property
+    def _follows_failure(self) -> bool:
+        return self.has_failed_check or self.run.task.terms.has_failed_check
+
+    async def _judge(self, edits: Sequence[FileChange], setup: CheckSetup) -> Judgement:
+        return await asyncio.to_thread(judge_edits_of, self.run.checkout.tree, edits, setup, self.run.task)

@@ -1,0 +1,1 @@
+"""Runs an agent in its sandbox and watches it, one turn at a time."""

@@ -1,0 +1,42 @@
+"""Keeps track of which messages of the user a running agent has been given."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.workers.coding.wording.messages import user_messages
+
+
+@dataclass(slots=True)
+class Inbox:
+    """The messages of one task."""
+
+    messages: Sequence[UserMessage] = ()
+    read: Callable[[], Awaitable[Sequence[UserMessage]]] | None = None
+    """Returns the task's messages from the projection. None: the task takes no messages."""
+    taken: int = 0
+    """The number of the last message that was passed to the agent's program."""
+    delivered: int = 0
+    """The same, as of the end of the last turn. A program that is stopped may not have stored later ones."""
+
+    @property
+    def unread(self) -> Sequence[UserMessage]:
+        return [message for message in self.messages if message.number > self.taken]
+
+    async def refresh(self) -> None:
+        """Fetch new messages. If that fails until the agent ends, its job starts another round for them."""
+        if self.read is not None:
+            last = self.messages[-1].number if self.messages else 0
+            with suppress(Unavailable):
+                self.messages = (
+                    *self.messages,
+                    *(message for message in await self.read() if message.number > last),
+                )
+
+    def take(self) -> str:
+        """Return the unread messages as one text for the agent; empty if there are none."""
+        if unread := self.unread:
+            self.taken = unread[-1].number
+        return user_messages(unread)

@@ -1,0 +1,155 @@
+"""One turn of a coding agent: a run of its program from a message to the final reply.
+
+Meanwhile its checkout follows the workspace, and the agent is notified if files that it has read change. An
+idle agent (no events, requests or CPU time) is nudged once. If it has already reported its end, its work
+counts as done: some programs keep waiting for servers that they have started.
+"""
+
+import asyncio
+import signal
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+from codeconvoy.workers.backoff import until_tick
+from codeconvoy.workers.coding.programs.presets import Preset, encode_message
+from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
+from codeconvoy.workers.coding.turns.inbox import Inbox
+from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.isolation.sandbox.session import Session
+from codeconvoy.workers.llm.prompt_store import EntryKind
+
+LOOK_SECONDS = 1.0
+"""The usual interval between two inspections of a running agent."""
+MAX_LOOK_SECONDS = 10.0
+"""The same, at most."""
+PAUSE_FACTOR = 10
+"""The pause after a look, as a multiple of the time that the look took: many agents in large checkouts would
+leave no CPU for work."""
+ENDED_SECONDS = 120.0
+"""How long a program may be silent after it has reported its end: its subagents may still work."""
+IDLE_SHARE = 0.05
+"""The share of a processor below which a program counts as idle. Waiting uses some, too."""
+MAX_INTERRUPTS = 3
+"""Interruptions allowed for a program that accepts no messages while it runs."""
+
+News = Callable[[Progress], Awaitable[str]]
+"""Does what is due while the agent works. Gives a message for it, or nothing.
+
+Raises an error if the agent has to stop.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """The state of an agent's program at the end of a turn."""
+
+    progress: Progress
+    exit_code: int = 0
+    errors: str = ""
+    """The end of the program's stderr."""
+    timed_out: bool = False
+
+
+@dataclass(slots=True)
+class AgentTurn:
+    """Watches one run of an agent's program."""
+
+    preset: Preset
+    session: Session
+    news: News
+    is_waiting: Callable[[], bool]
+    """Whether the agent waits for its model, which has a deadline of its own."""
+    stuck_seconds: float
+    may_interrupt: bool = True
+    progress: Progress = field(default_factory=Progress)
+    pending: str = ""
+    """A message for which the program was interrupted. Its session resumes with it."""
+    was_nudged: bool = False
+    """The agent was idle and has been asked to continue, which happens only once."""
+    is_stuck: bool = False
+    inbox: Inbox = field(default_factory=Inbox)
+    record: Callable[[EntryKind, str], None] = lambda kind, text: None
+    """Adds a text to the transcript."""
+    check_loop: Callable[[], Awaitable[str]] | None = None
+    """Returns a notice if the agent repeats itself. Raises an error if it has to stop."""
+
+    async def run(self, stdin: bytes) -> Ended:
+        """Give the program its message, and wait for its end."""
+        await self.session.write(stdin)
+        if not self.preset.listens:
+            self.session.close_stdin()
+        watching = asyncio.create_task(self._watch())
+        reading = asyncio.create_task(self._read())
+        try:
+            await asyncio.wait({watching, reading}, return_when=asyncio.FIRST_COMPLETED)
+            if watching.done():
+                watching.result()  # raises why the agent has to stop
+            await reading
+            exit_code = await self.session.wait()
+        finally:
+            for task in (watching, reading):
+                task.cancel()
+            await asyncio.gather(watching, reading, return_exceptions=True)
+            await self.session.kill()
+        errors = self.session.errors().decode("utf-8", "replace")
+        return Ended(self.progress, exit_code, errors, self.session.timed_out)
+
+    async def _read(self) -> None:
+        async for line in self.session.lines():
+            before, self.progress = self.progress, progress_after(self.progress, line, self.preset.events)
+            for kind, text in self.progress.printed if self.progress is not before else ():
+                self.record(kind, text)
+            if self.progress.has_ended:
+                self.session.close_stdin()
+
+    async def _watch(self) -> None:
+        clock = asyncio.get_running_loop().time
+        events, cpu, since, took = 0, 0.0, clock(), 0.0
+        while True:
+            rest = min(PAUSE_FACTOR * took, MAX_LOOK_SECONDS)
+            await asyncio.sleep(max(rest, until_tick(clock(), LOOK_SECONDS)))
+            looked_at = clock()
+            message = await self.news(self.progress)
+            is_running = not (self.progress.has_ended or self.pending)
+            if is_running and self.check_loop is not None and (notice := await self.check_loop()):
+                self.may_interrupt = True
+                message = "\n\n".join(filter(None, (message, notice)))
+            if self.inbox.unread and self._is_reachable():
+                self.may_interrupt = True  # the limit is for news that nobody has asked for
+                message = "\n\n".join(filter(None, (message, self.inbox.take())))
+            if message:
+                await self._send(message)
+            took = clock() - looked_at
+            has_ended = self.progress.has_ended
+            idle_limit = min(self.stuck_seconds, ENDED_SECONDS) if has_ended else self.stuck_seconds
+            computed = self.session.cpu_seconds() - cpu
+            works = self.progress.events != events or computed > IDLE_SHARE * idle_limit
+            if works or self.is_waiting():
+                events, cpu, since = self.progress.events, cpu + computed, clock()
+            elif clock() - since > idle_limit:
+                if has_ended or self.was_nudged or not await self._send(messages.NUDGE):
+                    self.is_stuck = not has_ended
+                    await self.session.kill()
+                    return
+                since, self.was_nudged = clock(), True
+
+    def _is_reachable(self) -> bool:
+        """Return whether a message would reach the agent now. If not, it gets that after this turn."""
+        if self.progress.has_ended or self.pending:
+            return False
+        # Before its first step, a program may not have stored its last message in the session.
+        return self.preset.listens or bool(
+            self.preset.resume and self.progress.session and self.progress.step
+        )
+
+    async def _send(self, message: str) -> bool:
+        """Send a message on the agent's stdin, or by interrupting it. False if neither is possible."""
+        if self.preset.listens:
+            self.record(EntryKind.PROMPT, message)
+            await self.session.write(encode_message(self.preset, message))
+            return True
+        if not (self.may_interrupt and self.preset.resume and self.progress.session) or self.pending:
+            return False
+        self.pending = message
+        self.session.interrupt(signal.SIGTERM)
+        return True

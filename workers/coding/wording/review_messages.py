@@ -1,0 +1,103 @@
+"""The messages to a coding agent that reviews a change, arbitrates a split vote, or writes tests."""
+
+from collections.abc import Sequence
+
+from codeconvoy.schemas.tasks import ReviewWork, Task
+from codeconvoy.workers.agents.contract import WholeChange
+from codeconvoy.workers.agents.prompt_parts import (
+    DATA_NOTICE,
+    arbitration_parts,
+    discussion_parts,
+    fenced,
+    weakening_parts,
+)
+from codeconvoy.workers.coding.wording.messages import (
+    NOTHING_TO_DO,
+    listed,
+    protection_notice,
+    services_message,
+)
+
+DIFF_FILE, VOTES_FILE = "convoy-change.diff", "convoy-reviews.txt"
+DISCUSSION_FILE = "convoy-earlier-reviews.txt"
+"""Files in the agent's home."""
+MAX_INLINE_BYTES = 24_000
+"""A longer diff or vote is only in its file: some programs take their message as one argument."""
+
+
+def review_message(
+    task: Task, work: ReviewWork, instructions: str, change: WholeChange, vote_path: str
+) -> str:
+    parts = [
+        instructions,
+        f"Review a change that another agent has made. Your role is {task.role}. Look above all for: "
+        f"{work.lens}. Reject the change only for faults that should stop a merge, not for matters of taste.",
+        *_change_parts(task, change),
+        *weakening_parts(change.weakened),
+    ]
+    if work.earlier_votes:
+        request, votes = discussion_parts(work)
+        parts += [request, f"The earlier votes and the reply are in ~/{DISCUSSION_FILE}.", _if_short(votes)]
+    if work.ballots:
+        request, votes = arbitration_parts(work.ballots)
+        parts += [request, f"The votes are in ~/{VOTES_FILE}.", _if_short(votes)]
+    parts.append(
+        "Read any file and run any test, but leave the project's files as they are: an approval does not "
+        f"count if you have edited one. As your last step, write your vote to {vote_path}:\n"
+        '{"approved": true or false, "comments": ["file and line, the fault, what to do"]}\n'
+        "Only that file counts. If you reject the change, its author gets your comments."
+    )
+    return "\n\n".join(filter(None, parts))
+
+
+def tester_message(
+    task: Task, instructions: str, change: WholeChange, writes: Sequence[str], check: str
+) -> str:
+    parts = (
+        instructions,
+        "Write tests for a change that another agent has made. Test what the author was asked for, in the "
+        "style and with the framework of the project's tests. If a test finds a fault, keep the test and "
+        "leave the fault: the author will correct it.",
+        *_change_parts(task, change),
+        f"This command must run your tests: {check}" if check else "",
+        protection_notice(task),
+        f"Add or edit only files that match {listed(writes)}. If the change needs no further test, end with "
+        f"a line that says {NOTHING_TO_DO}, and why.",
+    )
+    return "\n\n".join(filter(None, parts))
+
+
+def _change_parts(task: Task, change: WholeChange) -> Sequence[str]:
+    return (
+        DATA_NOTICE,
+        fenced("The author's task", task.goal),
+        f"Your copy of the project contains the change. Its whole diff is in ~/{DIFF_FILE}.",
+        _if_short(fenced("The diff", change.diff)),
+        services_message(task),
+    )
+
+
+def _if_short(text: str) -> str:
+    return text if len(text.encode()) <= MAX_INLINE_BYTES else ""
+
+
+def edited_message(paths: Sequence[str], vote_path: str) -> str:
+    return (
+        f"Your approval does not count, because you have changed {listed(paths)}. Your edits will not land. "
+        "If the change needs them, reject it and describe them. Otherwise undo your own edits and keep the "
+        f"author's. Then write your vote to {vote_path} again."
+    )
+
+
+def no_test_message(paths: Sequence[str], writes: Sequence[str]) -> str:
+    return (
+        f"Undo your own edits of {listed(paths)}, and keep the author's (~/{DIFF_FILE}). You may delete "
+        f"nothing, and add or edit only files that match {listed(writes)}."
+    )
+
+
+def tests_added_message(paths: Sequence[str]) -> str:
+    """Name the tests that an author's copy has gained; empty if there are none."""
+    return (
+        f"A tester has added tests to your edits. Read them, and keep them: {listed(paths)}" if paths else ""
+    )

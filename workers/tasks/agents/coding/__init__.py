@@ -1,1 +1,0 @@
-"""Coding agents: `agent` has a method for each kind of work, and `runs` sets up the sandbox."""

@@ -35,30 +35,29 @@ def run(arguments: Sequence[str]) -> int:
     Raises:
         BadInput: a file can't be read.
     """
-    given = parse(arguments)
-    path = given.path or given.ours.name
+    options = parse(arguments)
+    path = options.path or options.ours.name
     try:
-        base, ours, theirs = (file.read_bytes() for file in (given.base, given.ours, given.theirs))
+        base, ours, theirs = (file.read_bytes() for file in (options.base, options.ours, options.theirs))
     except OSError as error:
         reason = f"{error.filename} can't be read: {error.strerror}"
         raise BadInput("files", reason, "Give three files: BASE OURS THEIRS") from error
     try:
-        common = None if str(given.base) == os.devnull else base
-        result = merge_files(common, ours, theirs, path, is_checked_later=given.checked_later)
+        common = None if str(options.base) == os.devnull else base
+        result = merge_files(common, ours, theirs, path, is_checked_later=options.checked_later)
     except Unavailable as error:  # to git, each error is a conflict, and the output what is known of it
         result = MergeResult(whole_sides(ours, theirs), str(error))
     if result.refusal:
         sys.stderr.write(f"{path}: {result.refusal}\n")
-    if given.output is None:
+    if options.output is None:
         sys.stdout.buffer.write(result.content)
         sys.stdout.buffer.flush()
     else:
-        given.output.write_bytes(result.content)
+        options.output.write_bytes(result.content)
     return 1 if result.refusal else 0
 
 
 def parse(arguments: Sequence[str]) -> Namespace:
-    """Parse the arguments of `convoy merge`."""
     parser = ArgumentParser(
         "convoy merge",
         description=DESCRIPTION,
@@ -68,7 +67,7 @@ def parse(arguments: Sequence[str]) -> Namespace:
     parser.add_argument("base", type=Path, help="what both sides started from; /dev/null: nothing")
     parser.add_argument("ours", type=Path, help="one side")
     parser.add_argument("theirs", type=Path, help="the other side")
-    parser.add_argument("--path", default="", help="the file's path: its ending says how it is checked")
+    parser.add_argument("--path", default="", help="the file's path: its extension decides how it is checked")
     parser.add_argument("--output", type=Path, help="write there instead of to stdout")
     parser.add_argument(
         "--checked-later", action="store_true", help="also use the rules whose result you have to test"

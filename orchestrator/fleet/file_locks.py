@@ -20,12 +20,11 @@ def lock(file: IO[bytes]) -> bool:
 
 
 def is_locked(path: Path) -> bool:
-    """Whether a process holds the lock of a file."""
     if sys.platform == "win32":
         return False
     try:
         with path.open("rb") as file:
-            # Shared, so that those who look at the same time don't find each other.
+            # Shared, so that concurrent probes don't mistake each other for the holder.
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except FileNotFoundError:
         return False

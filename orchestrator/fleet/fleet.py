@@ -80,11 +80,9 @@ class Fleet:
         return self.settings.cache
 
     def store(self, name: str) -> RedisStore:
-        """Return the store in which the fold of this name keeps its states."""
         return RedisStore(self.redis, self.redis_prefix, state_name(name))
 
     def projection(self, name: str) -> StoredFields:
-        """Return the reader of the fields of the projection of this name."""
         topics = self.topics
         topic = {JOBS: topics.jobs, WORKSPACES: topics.proposals, RESULTS: topics.results}[name]
         return StoredFields(self.store(name), used_partitions=partial(self._used_partitions, topic))
@@ -142,7 +140,6 @@ class Fleet:
         )
 
     def jobs(self) -> StoredJobs:
-        """Return the reader of jobs."""
         return StoredJobs(self.projection(JOBS), self.topics.partitions)
 
     def prompts(self) -> RedisPrompts:
@@ -158,7 +155,6 @@ class Fleet:
         return tuple(sorted({*self.roles, *SERVICE_ROLES}))
 
     def change_feed(self) -> ChangeFeed:
-        """Return the channel on which the projector publishes changes."""
         return ChangeFeed(self.redis, self.redis_prefix)
 
     async def prepare(self, names: Collection[str] | None = None) -> None:
@@ -168,7 +164,7 @@ class Fleet:
             names: only these topics; None: all.
 
         Raises:
-            BadInput: a topic has another partition count than the settings say, or needs a migration.
+            BadInput: a topic's partition count differs from the settings, or needs a migration.
             Unavailable: the broker can't be reached, or one is missing and this user may not create it.
         """
         settings = {
@@ -185,14 +181,14 @@ class Fleet:
 
 
 def wrong_partitions(topics: Topics, counts: Mapping[str, int]) -> BadInput | None:
-    """Return the error to raise if a topic has another partition count than the settings say."""
+    """Return the error to raise if a topic's partition count differs from the settings."""
     # Users' clients may have created these before the first process of the fleet. No history depends on them.
     any_count = {topics.submissions, topics.submission_answers}
     for name, count in counts.items():
         if count != topics.partitions and name not in any_count:
             return BadInput(
                 "partitions",
-                f"topic {name} has {count} partitions, the settings say {topics.partitions}",
+                f"topic {name} has {count} partitions, but the settings specify {topics.partitions}",
                 f"Set CONVOY_PARTITIONS={count}, or use another CONVOY_PREFIX: a changed count "
                 "would split the history of files",
             )

@@ -43,21 +43,20 @@ class Presence(msgspec.Struct, frozen=True):
 
 
 def presence_of(role: Role) -> Presence:
-    """Describe the model servers of a role."""
     if uses_subscription(role):
         hosts = " and ".join(map(host_of, vendor_servers(role))) or "its vendor"
         return Presence((f"{hosts} directly, with a subscription",), is_subscription=True)
     model = model_of(role)
-    models = [one for _, one in model.by_provider() if one.provider in MODEL_PROVIDERS]
+    models = [variant for _, variant in model.by_provider() if variant.provider in MODEL_PROVIDERS]
     # A coding agent's model is known only from its requests.
-    assumptions = (budget_price(one).assumption for one in models if model is role)
+    assumptions = (budget_price(variant).assumption for variant in models if model is role)
     return Presence(tuple(map(_server, models)), tuple(filter(None, assumptions)))
 
 
 def _server(role: Role) -> str:
     if (cloud := cloud_of(role)) is not None:
         return f"{TITLES[cloud.platform]} at {host_of(url_of(role))}"
-    return host_of(url_of(role)) + " without a key" * (role.options.get("key") == NO_KEY)
+    return host_of(url_of(role)) + (" without a key" if role.options.get("key") == NO_KEY else "")
 
 
 async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
@@ -67,15 +66,15 @@ async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
     shared = _digest_shares(fleet.settings.sandbox.files, fleet.settings.sandbox.variables)
     presence = msgspec.json.encode(msgspec.structs.replace(described, shared=shared))
     while not stop.is_set():
-        with suppress(RedisError, OSError):  # while Redis is unavailable, nobody can look either
+        with suppress(RedisError, OSError):  # while Redis is unavailable, the key can't be read either
             await fleet.redis.set(_key(fleet, role), presence, ex=KEEP_SECONDS)
         await sleep_unless(stop, ANNOUNCE_SECONDS)
 
 
 async def running_workers(fleet: Fleet, roles: Iterable[str]) -> Mapping[str, Presence]:
     """Return those of the roles whose worker was running within the last `KEEP_SECONDS`."""
-    found = {role: await fleet.redis.get(_key(fleet, role)) for role in roles}
-    return {role: decoding.from_json(raw, type=Presence) for role, raw in found.items() if raw}
+    stored = {role: await fleet.redis.get(_key(fleet, role)) for role in roles}
+    return {role: decoding.from_json(raw, type=Presence) for role, raw in stored.items() if raw}
 
 
 def outdated_shares(workers: Iterable[Presence], sandbox: SandboxSettings) -> list[str]:

@@ -26,11 +26,11 @@ REDIS_CONNECTIONS = 32
 
 
 class Cancellable(AbstractConnection):
-    """A connection on which a task that is cancelled ends.
+    """A connection that never swallows the cancellation of a task.
 
     redis-py writes within `asyncio.wait_for`, which before Python 3.12 swallows a cancellation that comes
     in the moment in which the write ends (python/cpython issue 86296): a deadline would be missed, and
-    whoever waits for the end of what it has cancelled would wait for ever.
+    a caller that awaits the cancelled task would wait for ever.
     """
 
     async def send_packed_command(
@@ -64,10 +64,10 @@ def open_redis(url: str) -> Redis:
     """Create a client that never has a command executed twice, never waits for ever, and follows a failover.
 
     Raises:
-        BadInput: it is no URL of a Redis.
+        BadInput: it is not a Redis URL.
     """
     try:
-        # Whoever finds all connections in use waits for one: hundreds of tasks may ask at once.
+        # If all connections are in use, a caller waits: hundreds of tasks may need one at once.
         pool = FailoverPool.from_url(
             url,
             max_connections=REDIS_CONNECTIONS,
@@ -75,8 +75,8 @@ def open_redis(url: str) -> Redis:
             retry=Retry(NoBackoff(), 0),
             socket_connect_timeout=CONNECT_SECONDS,
             socket_timeout=REDIS_SECONDS,
-            # With them, redis-py 8.1 does not look whether a connection that it kept was closed meanwhile:
-            # long after a restart of Redis each one that is left would fail somebody's command.
+            # With them, redis-py 8.1 does not check whether a pooled connection was closed:
+            # long after a restart of Redis each stale connection would fail one command.
             maint_notifications_config=MaintNotificationsConfig(enabled=False),
         )
         pool.connection_class = _CANCELLABLE[pool.connection_class]
@@ -84,23 +84,23 @@ def open_redis(url: str) -> Redis:
         pool.connection_class(**pool.connection_kwargs)
     except (ValueError, TypeError) as error:
         # The URL may hold a password, and so may the error's text.
-        raise BadInput("CONVOY_REDIS", "it is no Redis URL", "Write redis://HOST:PORT/0") from error
+        raise BadInput("CONVOY_REDIS", "it is not a Redis URL", "Write redis://HOST:PORT/0") from error
     return FailoverRedis.from_pool(pool)
 
 
 async def check_redis(redis: Redis) -> None:
-    """See that Redis answers, and is no cluster.
+    """Check that Redis answers, and does not run in cluster mode.
 
     Raises:
         Unavailable: it does not, or is one.
     """
     try:
-        about = await redis.info("cluster")
+        info = await redis.info("cluster")
     except NoPermissionError:
         return  # It answers, and may be what it should.
     except (RedisError, OSError) as error:
         raise redis_unavailable(error) from error
-    if about.get("cluster_enabled"):
+    if info.get("cluster_enabled"):
         raise unavailable("it runs in cluster mode")
 
 
@@ -110,8 +110,8 @@ def redis_unavailable(error: Exception) -> Unavailable:
 
 
 def unavailable(reason: str) -> Unavailable:
-    """Redis failed for this reason. Its own words decide which remedy is named."""
-    remedy = next((remedy for said, remedy in _REMEDIES if said in reason), _UNREACHED)
+    """Return the error for a failure of Redis. The remedy is chosen by Redis's own message."""
+    remedy = next((remedy for fragment, remedy in _REMEDIES if fragment in reason), _UNREACHED)
     return Unavailable("Redis", reason, remedy)
 
 
@@ -130,7 +130,7 @@ _REMEDIES = (
     ("invalid username-password", "Correct user and password in CONVOY_REDIS"),
     (
         "CERTIFICATE_VERIFY_FAILED",
-        "Name its authority's file: CONVOY_REDIS=rediss://HOST:PORT/0?ssl_ca_certs=FILE",
+        "Name its CA certificate: CONVOY_REDIS=rediss://HOST:PORT/0?ssl_ca_certs=FILE",
     ),
     ("reset by peer", "Check that it runs. If it expects TLS, begin CONVOY_REDIS with rediss://"),
     ("no permissions", "Give its user all commands: redis-cli ACL SETUSER NAME +@all ~* &*"),

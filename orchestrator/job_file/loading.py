@@ -45,7 +45,7 @@ from codeconvoy.workers.git.source import Local, check_ref, locate
 from codeconvoy.workers.isolation.services.ready_made import service_problems
 
 DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
-"""What may settle a conflict for which no person came."""
+"""The strategies that may resolve a conflict if no person does so in time."""
 DECISIVE = DEFAULTS | {Strategy.HUMAN}
 """Strategies that end every conflict: nothing is tried after them."""
 MAX_SECONDS = 365 * 86_400
@@ -59,7 +59,7 @@ def load(path: Path) -> JobSpec:
     A relative path starts from the file's own directory, wherever the command is run.
 
     Raises:
-        BadInput: the file can't be read, is no YAML or is no job; nothing else is checked here.
+        BadInput: the file can't be read, is not YAML or is not a job; nothing else is checked here.
     """
     try:
         with path.open("rb") as file:
@@ -114,7 +114,9 @@ def spec_of_goals(
         usd: a limit for all of them; 0: none.
         workspace: the job's; empty: the one that all jobs on this repository share.
     """
-    root = next((one for one in (directory, *directory.parents) if (one / ".git").exists()), directory)
+    root = next(
+        (folder for folder in (directory, *directory.parents) if (folder / ".git").exists()), directory
+    )
     tasks = (TaskSpec(role=agents[i % len(agents)], goal=goal) for i, goal in enumerate(goals))
     return JobSpec(
         repository=str(root),
@@ -129,7 +131,7 @@ def spec_of_goals(
 
 
 def check(spec: JobSpec, roles: Mapping[str, Role]) -> None:
-    """Refuse a job that can't be done as it stands.
+    """Refuse a job that can't be run as written.
 
     Args:
         spec: what was asked for.
@@ -176,8 +178,8 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     for text in texts:
         try:
             text()
-        except BadInput as bad:
-            yield bad
+        except BadInput as error:
+            yield error
     if not spec.goal.strip() and not (spec.tasks and all(task.goal.strip() for task in spec.tasks)):
         yield BadInput("goal", "it is empty", "Write what the agents should do")
     yield from campaign_problems(spec, roles)
@@ -204,7 +206,7 @@ def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: s
     """Check a job's `check_report` and `recheck`.
 
     Raises:
-        BadInput: one lacks what it builds on, or the report is no file in the repository.
+        BadInput: one lacks what it builds on, or the report is not a file in the repository.
     """
     if recheck and not report:
         raise BadInput("recheck", "only a report names the failed tests", "Set check_report, too")
@@ -252,8 +254,8 @@ def _task(task: TaskSpec, field: str, roles: Mapping[str, Role]) -> Iterator[Bad
     for path, at in named:
         try:
             _check_spelling(path, at, path)
-        except BadInput as bad:
-            yield bad
+        except BadInput as error:
+            yield error
 
 
 def _check_spelling(given: str, field: str, path: str) -> None:
@@ -274,8 +276,8 @@ def _without_path(task: TaskSpec, field: str, roles: Mapping[str, Role]) -> Iter
         yield BadInput(f"{field}.also", "the task has no path", "Use globs in `writes`")
     try:
         compile_globs(task.writes, f"{field}.writes")
-    except BadInput as bad:
-        yield bad
+    except BadInput as error:
+        yield error
 
 
 def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
@@ -303,7 +305,7 @@ def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 
 
 def _escalation(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """The stronger role must be able to do each task, and be another one than has failed."""
+    """The stronger role must be able to do each task, and must differ from the role that has failed."""
     if not (name := spec.escalate):
         return
     yield from _role(name, "escalate", RoleKind.EDIT, roles)
@@ -363,7 +365,7 @@ def _strategies(spec: JobSpec) -> Iterator[BadInput]:
 
 
 def _overwriting(spec: JobSpec, lists: Iterable[tuple[str, Sequence[Strategy]]]) -> Iterator[BadInput]:
-    """Who may overwrite what he has not seen asks for no strong consistency."""
+    """Refuse strong consistency together with a strategy that overwrites unseen changes."""
     if spec.consistency is not Consistency.STRONG:
         return
     for field, strategies in lists:
@@ -377,7 +379,7 @@ def _overwriting(spec: JobSpec, lists: Iterable[tuple[str, Sequence[Strategy]]])
 
 
 def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """Who merges is there, and somebody does its work: a merger that ships has no provider yet."""
+    """Check that the merger role exists and has a provider. The built-in merger has none by default."""
     if not _merges(spec):
         return
     name = spec.pipeline.merge
@@ -391,8 +393,8 @@ def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 def _retry(spec: JobSpec) -> Iterator[BadInput]:
     try:
         check_rules(map(new_rule, spec.retry.rules))
-    except BadInput as bad:
-        yield BadInput("retry.rules", bad.reason, "Use `convoy retry`")
+    except BadInput as error:
+        yield BadInput("retry.rules", error.reason, "Use `convoy retry`")
     for i, task in enumerate(spec.retry.tasks):
         field = f"retry.tasks[{i}]"
         if not 0 <= task.index < len(spec.tasks):
@@ -423,7 +425,7 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
 
 
 def _merges(spec: JobSpec) -> bool:
-    """True where a merger may be asked."""
+    """Return whether the job may ask a merger."""
     lists = (spec.strategies, *(override.strategies for override in spec.overrides))
     return any(Strategy.SEMANTIC in strategies for strategies in lists)
 
@@ -432,7 +434,7 @@ def _hooks(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     """Hooks run on a checkout, so they would miss the edits of any other kind of agent."""
     for name in roles_asked(spec) if spec.hooks else ():
         if name in roles and roles[name].needs_path and roles[name].kind in (RoleKind.EDIT, RoleKind.TEST):
-            reason = f"they run only on the edits of coding agents, and role {name!r} is none"
+            reason = f"they run only on the edits of coding agents, and role {name!r} is not one"
             yield BadInput("hooks", reason, "Use a coding agent, or run the hooks in the check")
 
 

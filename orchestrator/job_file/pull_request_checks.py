@@ -13,16 +13,17 @@ MAX_ISSUE_NUMBER = 2**31 - 1
 
 
 def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
-    """Yield what is wrong with a job's `pull_request`."""
     if (wanted := spec.pull_request) is None:
         return
     yield from _remote_problems(spec.repository, wanted.remote, wanted.fork)
     try:
         check_branch(wanted.base or "main")
-    except BadInput as bad:
-        yield BadInput("pull_request.base", bad.reason, bad.remedy)
+    except BadInput as error:
+        yield BadInput("pull_request.base", error.reason, error.remedy)
     if len(wanted.title) > MAX_TITLE_CHARS or "\n" in wanted.title:
-        yield BadInput("pull_request.title", f"it is no line of up to {MAX_TITLE_CHARS} characters", "Cut it")
+        yield BadInput(
+            "pull_request.title", f"it is not a single line of up to {MAX_TITLE_CHARS} characters", "Cut it"
+        )
     if len(wanted.closes) > MAX_ISSUES:
         yield BadInput("pull_request.closes", f"it has more than {MAX_ISSUES} issues", "Make several jobs")
     # A job that continues another one keeps the links to tasks that it does not repeat.
@@ -41,11 +42,11 @@ def _remote_problems(repository: str, remote: str, fork: str) -> Iterator[BadInp
         if not isinstance(locate(repository), Remote):
             return  # the names of its remotes are checked when it is read
         is_url = isinstance(locate(remote or repository), Remote)
-    except BadInput as bad:
-        yield BadInput("pull_request.remote", bad.reason, bad.remedy)
+    except BadInput as error:
+        yield BadInput("pull_request.remote", error.reason, error.remedy)
         return
     if not is_url:
-        reason = f"{remote!r} is no URL, and a repository that is given as a URL has no named remotes"
+        reason = f"{remote!r} is not a URL, and a repository that is given as a URL has no named remotes"
         yield BadInput("pull_request.remote", reason, "Give the URL of the repository for the pull request")
     if fork:
         remedy = "Give the fork's URL as `repository`, and the original's as `pull_request.remote`"

@@ -115,7 +115,7 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
     if state.waits_for_needs:
         return Wait(WaitCause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
     if waits_for_money(job, state):
-        return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is kept for the goals that run")
+        return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is reserved for running goals")
     if awaits_vote(state):
         return Wait(WaitCause.VOTE, "the vote is split", Phase.PERSON)
     if state.status is TaskStatus.DISPATCHED:
@@ -127,7 +127,9 @@ def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None
     task = state.task
     if (activity := observed.activities.get(task.task_id)) is not None:
         return Wait(WaitCause.MODEL, activity.waiting) if activity.waiting else None
-    if delay := next((one.reason for one in reversed(state.troubles) if one.round == task.round), ""):
+    if delay := next(
+        (failure.reason for failure in reversed(state.troubles) if failure.round == task.round), ""
+    ):
         return Wait(WaitCause.OUTAGE, delay)
     if task.role in observed.absent_roles:
         return Wait(WaitCause.WORKER, f"no worker of role {task.role} is running")
@@ -165,8 +167,8 @@ def troubles_of(job: JobState) -> list[RoleTrouble]:
             key = state.task.role, state.status, cause_of(reason)
             counts[key] += 1
             reasons[key] = reason
-    found = [RoleTrouble(key[0], key[1], count, reasons[key]) for key, count in counts.most_common()]
-    return sorted(found, key=lambda one: not one.status.is_open)
+    groups = [RoleTrouble(key[0], key[1], count, reasons[key]) for key, count in counts.most_common()]
+    return sorted(groups, key=lambda group: not group.status.is_open)
 
 
 def awaited_roles(job: JobState) -> set[str]:
@@ -176,15 +178,15 @@ def awaited_roles(job: JobState) -> set[str]:
 
 
 def standstill(job: JobState, observed: Observations) -> str:
-    """Return the most telling reason why a job makes no progress, with the command that helps."""
-    return next(_obstacles(job, observed), "No task is open. See `convoy doctor`")
+    """Return the most likely reason why a job makes no progress, with the command that helps."""
+    return next(_standstill_reasons(job, observed), "No task is open. See `convoy doctor`")
 
 
-def _obstacles(job: JobState, observed: Observations) -> Iterator[str]:
+def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     if job.campaign.pilot is Pilot.WAITING and not job.open_tasks:
         yield f"The pilot is done, and waits for: convoy approve {job.job_id[:SHORT_ID]}"
     if absent := ", ".join(sorted(observed.absent_roles)):
-        yield f"Is a worker of each role running? None is seen of {absent}. See `convoy doctor`"
+        yield f"Is a worker of each role running? None was found for {absent}. See `convoy doctor`"
     agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]
     yield from (describe_activity(state, activity) for state, activity in agents if activity.waiting)
     for run in observed.gate.running if observed.gate else ():
@@ -218,7 +220,9 @@ def _describe_work(task: Task) -> str:
     if kind.result is Found:
         return "the finder"
     if kind.result is Checked:
-        commands = ", then ".join(f"`{short_line(one)}`" for one in (task.prepare, task.command) if one)
+        commands = ", then ".join(
+            f"`{short_line(command)}`" for command in (task.prepare, task.command) if command
+        )
         return f"the {kind.label}: {commands}"
     if kind.takes_messages and not task.path:
         return f"`prepare`, the check or a free agent of role {task.role}"

@@ -182,7 +182,7 @@ def test_no_command_answers_from_where_it_can_not_look(fleet: ProcessFleet) -> N
     ):
         done = fleet.convoy(*arguments, CONVOY_PARTITIONS=str(PARTITIONS + 1))
         assert (done.status, done.out) == (2, ""), (arguments, done)
-        assert f"the settings say {PARTITIONS + 1}" in done.err, done
+        assert f"the settings specify {PARTITIONS + 1}" in done.err, done
         assert f"Remedy: Set CONVOY_PARTITIONS={PARTITIONS}" in done.err, done
     fleet.convoy("jobs", CONVOY_PREFIX=unique_prefix(), CONVOY_PARTITIONS=str(PARTITIONS + 1)).good()
 
@@ -272,7 +272,7 @@ def test_garbage_becomes_dead_letters_and_the_partitions_go_on(fleet: ProcessFle
     expected |= {(topic, str(Flaw.TRAILING_BYTES), who) for topic in trailing for who in readers[topic]}
 
     def missing() -> set[tuple[str, str, str]]:
-        told = [each.told for each in fleet.ask(dead_letters.letters).values()]
+        told = [each.header for each in fleet.ask(dead_letters.letters).values()]
         return expected - {(letter.topic, letter.reason, letter.service) for letter in told}
 
     until(lambda: not missing(), lambda: f"dead letters of {missing()}")

@@ -129,7 +129,6 @@ class _Audit:
         self.progress(min(self._done, self._total), self._total)
 
     async def all(self) -> Report:
-        """Read and compare."""
         topics = self.topics
         due = await self.log.ends(topics.proposals)
         await self._wait(due, DETECTOR, WORKSPACES)
@@ -137,7 +136,7 @@ class _Audit:
         # Whatever is on the other logs by now follows from these records.
         known = await self.log.ends(topics.proposals)
         await self._wait(ends[topics.results], RESULTS)
-        self._total = 2 * sum(known.values()) + sum(sum(one.values()) for one in ends.values())
+        self._total = 2 * sum(known.values()) + sum(sum(offsets.values()) for offsets in ends.values())
         self._total += sum(ends[topics.jobs].values())
         for number in range(topics.partitions):
             await self._proposals(number, due[number], known[number])
@@ -167,7 +166,7 @@ class _Audit:
                         break
                     await asyncio.sleep(WAIT_STEP_SECONDS)
 
-    # What is expected -----------------------------------------------------------------------------
+    # Expected records -----------------------------------------------------------------------------
 
     async def _proposals(self, number: int, due: int, known: int) -> None:
         """Fold a partition as the detector does, then as the projector does."""
@@ -205,7 +204,7 @@ class _Audit:
             if record.offset < due:
                 expected.due[name] = where
 
-    # What is there ----------------------------------------------------------------------------------
+    # Actual records ---------------------------------------------------------------------------------
 
     async def _events(self, number: int, end: int) -> None:
         """Compare the events of a partition with those that are expected."""
@@ -256,7 +255,7 @@ class _Audit:
 
     async def _contents(self, workspace: str, changes: Sequence[Change]) -> None:
         """Check that the content of every file can be read."""
-        paths = sorted({one.path for change in changes for one in change.files})
+        paths = sorted({file.path for change in changes for file in change.files})
         self.report.files += len(paths)
         for some in batches(paths, CONTENTS_AT_ONCE):
             listed = await self.sources.workspaces.entries(workspace, some)
@@ -274,8 +273,8 @@ class _Audit:
             return [fields.get(name) for name in names]
 
         prefix = job_states.job_field("")
-        found = [name.removeprefix(prefix) for name in fields if name.startswith(prefix)]
-        for job in (await job_states.load_all(found, read)).values():
+        job_ids = [name.removeprefix(prefix) for name in fields if name.startswith(prefix)]
+        for job in (await job_states.load_all(job_ids, read)).values():
             self.report.jobs[job.status] += 1
             self.report.tasks += len(job.tasks)
             for violation in self.landings.violations(job):
@@ -348,7 +347,7 @@ def check_line(report: Report, workspace: str, changes: Sequence[Change]) -> Non
     for change in changes:
         for path, before, after in change.files:
             if held.get(path, before) != before:
-                what = f"change {change.number} does not go on from the one before"
+                what = f"change {change.number} is not based on the previous change"
                 report.add(Check.LOST, f"{workspace}:{path}", what)
             held[path] = after
 

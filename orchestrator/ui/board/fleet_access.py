@@ -1,4 +1,4 @@
-"""Connects the board to its fleet while somebody is looking, and caches what it has read."""
+"""Connects the board to its fleet while a page is open, and caches what it has read."""
 
 import asyncio
 import os
@@ -63,14 +63,14 @@ class FleetSession:
         Raises:
             Unavailable: Redis can't be reached, or a projection is incomplete.
         """
-        found = []
+        by_projection = []
         for store in self._stores:
             loaded = (await load_live_marks(store, self.fleet.topics.partitions)).values()
-            if any(one.fields[0] is None for one in loaded):
+            if any(partition.fields[0] is None for partition in loaded):
                 remedy = "If this lasts, check that a projector runs: `convoy doctor`"
                 raise self.broker_error or Unavailable("Redis", "the logs are being folded into it", remedy)
-            found.append(tuple((one.owner, one.offset) for one in loaded))
-        return ProjectionOffsets(*found)
+            by_projection.append(tuple((partition.owner, partition.offset) for partition in loaded))
+        return ProjectionOffsets(*by_projection)
 
     @property
     def broker_error(self) -> ConvoyError | None:
@@ -80,7 +80,7 @@ class FleetSession:
         return self._broker_error
 
     def check_broker(self) -> None:
-        """Fail at once if the broker is known to be away. One that is only slow is waited for.
+        """Fail at once if the broker is known to be unavailable. Wait if it is only slow.
 
         Raises:
             ConvoyError: the last probe has failed.
@@ -123,7 +123,6 @@ class FleetSession:
         return task.result()
 
     async def close(self) -> None:
-        """Stop all background work."""
         for task in self._readings:
             task.cancel()
         self._probing.cancel()
@@ -170,7 +169,6 @@ class FleetAccess:
                 self._closing = asyncio.create_task(self._close_when_idle())
 
     async def close(self) -> None:
-        """Close the session."""
         self._open = None
         await self._stack.pop_all().aclose()
 

@@ -65,7 +65,6 @@ logger = logging.getLogger(__name__)
 
 
 async def serve(options: BoardOptions, stop: asyncio.Event) -> None:
-    """Serve a board until `stop` is set."""
     board = _Board(options, stop)
     # No access log: the first URL holds the token.
     runner = web.AppRunner(board.application(), access_log=None, shutdown_timeout=STOP_SECONDS)
@@ -118,9 +117,9 @@ class _Board:
         try:
             async with self.access.session() as session, scoped(session.fleet) as fleet:
                 self._renderer.redact = fleet.redact
-                given = {**request.query, **request.match_info}
+                parameters = {**request.query, **request.match_info}
                 query = Query(dict(request.query))
-                yield Visit(self._options, session, fleet, await session.offsets(), given, query)
+                yield Visit(self._options, session, fleet, await session.offsets(), parameters, query)
         except ConvoyError:
             raise
         except Exception as error:

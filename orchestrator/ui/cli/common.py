@@ -184,17 +184,17 @@ def with_fleet(
         may_linger: as for `stored_fleet`.
 
     Raises:
-        ConvoyError: whatever the work raises, BadInput where the topics have another partition count than
-            the settings say, and Unavailable where Redis failed meanwhile.
+        ConvoyError: whatever the work raises, BadInput if the topics' partition count differs from
+            the settings, and Unavailable if Redis failed meanwhile.
     """
 
-    found: list[T] = []  # asyncio.run would make a text of what it returns, twice: a second for 16 MB
+    results: list[T] = []  # asyncio.run would make a text of what it returns, twice: a second for 16 MB
 
     async def run() -> None:
         async with connect(load_settings(), os.environ) as fleet:
             if not prepares:
                 await _check_partitions(fleet)
-            found.append(await work(fleet))
+            results.append(await work(fleet))
 
     try:
         with (
@@ -204,7 +204,7 @@ def with_fleet(
             asyncio.run(run())
     except RedisError as error:
         raise redis_unavailable(error) from error
-    return found[0]
+    return results[0]
 
 
 async def _check_partitions(fleet: Fleet) -> None:
@@ -214,9 +214,9 @@ async def _check_partitions(fleet: Fleet) -> None:
     """
     try:
         await check_partitions(fleet.bus, fleet.topics)
-    except Unavailable as away:
-        said = f"{away.service}: {away.reason}"
-        stderr().print(f"Note: CONVOY_PARTITIONS was not checked: {plain(fleet.redact(said))}")
+    except Unavailable as error:
+        cause = f"{error.service}: {error.reason}"
+        stderr().print(f"Note: CONVOY_PARTITIONS was not checked: {plain(fleet.redact(cause))}")
 
 
 def first_line(text: str) -> str:

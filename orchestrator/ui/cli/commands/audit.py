@@ -58,12 +58,11 @@ async def _others_than(fleet: Fleet, wanted: str) -> set[str]:
     """Return the jobs and workspaces that the audit of one job is not about."""
     warn_deprecated("convoy audit JOB")
     job = await find_job(fleet.jobs(), wanted)
-    known = {*await fleet.workspaces().names(), *(one.job_id for one in await fleet.jobs().jobs())}
+    known = {*await fleet.workspaces().names(), *(job.job_id for job in await fleet.jobs().jobs())}
     return known - {job.job_id, job.spec.workspace if job.spec else ""}
 
 
 def sources_of(fleet: Fleet) -> Sources:
-    """Return the logs and stores that an audit of this fleet reads."""
     return Sources(
         bus=fleet.bus,
         codec=fleet.codec,
@@ -75,7 +74,6 @@ def sources_of(fleet: Fleet) -> Sources:
 
 
 def show(report: Report) -> None:
-    """Print a report for people."""
     table = Table(box=None, show_header=False)
     events = ", ".join(f"{count} {name}" for name, count in sorted(report.events.items()))
     jobs = ", ".join(f"{count} {status}" for status, count in sorted(report.jobs.items()))
@@ -100,7 +98,7 @@ def show(report: Report) -> None:
         return
     total = report.found.total()
     console.print(f"\n{total} differences:")
-    for one in report.kept[:SHOWN]:
-        console.print(plain(f"  {one.check}  {one.where}: {one.what}"), soft_wrap=True)
+    for difference in report.kept[:SHOWN]:
+        console.print(plain(f"  {difference.check}  {difference.where}: {difference.what}"), soft_wrap=True)
     if total > SHOWN:
         console.print(f"  … and {total - SHOWN} more; -o json lists the first {len(report.kept)}")

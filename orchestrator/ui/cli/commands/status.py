@@ -48,7 +48,7 @@ _POLL_SECONDS = 0.1
 _KINDS = {
     "on_demand": "on demand; it stops after its last job and command",
     "standing": "standing; `convoy down` stops it",
-    "external": "the one of CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
+    "external": "set by CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
     "stopped": "not running",
 }
 _LINGERING = "on demand, and idle; it stops in {left}, or on `convoy down`"
@@ -66,7 +66,7 @@ def status(output: OutputOption = Output.TEXT) -> None:
     left, kind = linger_left(settings, print_note), _kind_of(settings)
     process = fleet_process(settings.data) if kind in ("on_demand", "standing") else None
     link = announced_link(settings.data)
-    if output is Output.TEXT:  # before the jobs, which a fleet in trouble can't list
+    if output is Output.TEXT:  # before the jobs, which an unhealthy fleet can't list
         _print_row("fleet", _KINDS[kind] if left is None else _LINGERING.format(left=duration(left)))
         if process is not None:
             _print_row("process", f"{process.pid}, up for {duration(time.time() - process.create_time())}")

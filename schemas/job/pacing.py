@@ -34,7 +34,7 @@ def expected_cost(costs: GoalCosts) -> float:
 
 
 def affordable_goals(rest: int, costs: GoalCosts, working: Sequence[int], waiting: Sequence[int]) -> int:
-    """Return how many goals may work: the first of `working`, and then of `waiting`. One always may.
+    """Return how many goals the rest is likely to pay for: the first of `working`, and then of `waiting`.
 
     Both list what each goal has cost so far, in the order in which the goals are served.
     """
@@ -43,7 +43,7 @@ def affordable_goals(rest: int, costs: GoalCosts, working: Sequence[int], waitin
     needs = list(accumulate(remaining))
     if not needs or (not costs.ended and len(needs) <= FEW_GOALS and needs[-1] <= rest):
         return len(needs)
-    with_margin = max(1, sum(MARGIN * need <= rest for need in needs))
+    with_margin = sum(MARGIN * need <= rest for need in needs)
     margin = 1 if len(working) <= FEW_GOALS else MARGIN / 2
     can_go_on = bool(working) and margin * needs[len(working) - 1] <= rest
     return max(with_margin, len(working)) if can_go_on else with_margin

@@ -10,6 +10,7 @@ one does not count against `max_rounds`, and continues the draft and the convers
 
 from bisect import insort
 from collections.abc import Sequence
+from functools import partial
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.budget import Amounts, cap_of
@@ -105,21 +106,41 @@ def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset
     slots, tasks = step.job.slots, step.tasks
     pausing = [task_id for task_id in slots.pausing if tasks[task_id].status is TaskStatus.VOIDED]
     active = [task_id for task_id in working if tasks[task_id].status is TaskStatus.DISPATCHED]
-    active = sorted(_goals(step, active), key=lambda task_id: _rank(step, task_id))
+    rank = partial(_rank, step)
+    active = sorted(_goals(step, active), key=rank)
     waiting, costs = _goals(step, queue), _without_ended(step, slots.costs)
+    # A goal that was sent back competes with those that work. A paused one does not, or two would take turns.
+    ahead = [goal for goal in waiting if active and tasks[goal].reason and rank(goal) < rank(active[-1])]
+    leading, waiting = sorted((*active, *ahead), key=rank), [goal for goal in waiting if goal not in ahead]
     count = affordable_goals(
         cap_of(step.spec.budget).nano_usd - step.job.ledger.spent.nano_usd,
         costs,
-        [_spent(step, task_id) for task_id in active],
+        [_spent(step, task_id) for task_id in leading],
         [_spent(step, task_id) for task_id in waiting],
     )
-    for task_id in active[count:]:
+    if not count and (active or not any(_is_landing(step, unit_id) for unit_id in costs.open)):
+        count = 1
+    unpaid = frozenset((*leading, *waiting)[count:])
+    paused = [task_id for task_id in active if task_id in unpaid]
+    for task_id in paused:
         voided = step.move(tasks[task_id], TaskEvent.GIVEN_UP, reason=_PAUSED)
         assert voided is not None, "a dispatched round can be given up"
         step.void(voided)
-    step.change(slots=slots.updated(costs=costs, pausing=(*pausing, *active[count:])))
+    step.change(slots=slots.updated(costs=costs, pausing=(*pausing, *paused)))
     # A goal that is still pausing is further along than those in the queue.
-    return frozenset(waiting[0 if pausing else max(0, count - len(active)) :])
+    return unpaid.union(waiting if pausing else ()).difference(paused)
+
+
+def _is_landing(step: Step, unit_id: str) -> bool:
+    """Return whether a goal is being reviewed, merged or checked, and so may need more money soon."""
+    for author in (step.tasks[task_id] for task_id in step.units[unit_id].authors):
+        if author.status in (TaskStatus.MERGING, TaskStatus.QUEUED):
+            return True
+        if author.status is TaskStatus.HELD and author.acceptance is not None:
+            helpers = (step.tasks[task_id] for task_id in author.acceptance.tasks)
+            if any(helper.status.is_open and not helper.waits_for_person for helper in helpers):
+                return True
+    return False
 
 
 def _goals(step: Step, task_ids: Sequence[str]) -> list[str]:

@@ -5,12 +5,13 @@ from random import Random
 import pytest
 
 from codeconvoy.orchestrator.views.waiting import WaitCause, wait_of
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSubmitted
-from codeconvoy.schemas.job_spec import Budget, TaskSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, Budget, TaskSpec
 from codeconvoy.schemas.results import Worked
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.job_world import EDITS_ONLY, JobWorld, decide, spec
 from tests.support.seeds import seeds
 
 DISTRIBUTIONS = {
@@ -131,3 +132,40 @@ def test_goals_that_never_started_end_with_the_budget():
     world.answer_voids()
     world.ends(JobStatus.BUDGET_EXHAUSTED)
     assert [task.goal for task in world.queue if task.goal.isdigit()] == ["0"]
+
+
+def reviewed_with_little_money(*reviewers):
+    world = started(2, 2, accept=AcceptSpec(reviewers=reviewers, arbiter="human"))
+    [first] = working(world)
+    spend(world, first, 1.5)
+    world.answer(first, AnswerKind.HELD, Worked(), held=1)
+    return world, first
+
+
+def test_no_new_goal_takes_the_last_money_of_one_that_is_being_reviewed():
+    world, first = reviewed_with_little_money("reviewer")
+    assert [task.role for task in working(world)] == ["reviewer"]
+    world.votes(approved=False)
+    assert [task.task_id for task in working(world)] == [first.task_id]
+
+
+def test_a_goal_that_waits_for_a_person_holds_none_back_and_goes_first_when_it_returns():
+    world, first = reviewed_with_little_money("a", "b")
+    world.votes(approved=True)
+    world.votes(approved=False)
+    [second] = working(world)
+    assert second.goal == "1"
+    spend(world, second, 0.1)
+    decide(world, approved=False)
+    world.answer_voids()
+    assert [task.task_id for task in working(world)] == [first.task_id]
+
+
+def test_the_cut_call_of_a_paused_goal_does_not_make_it_overtake():
+    world = started(2, 4)
+    ahead, behind = working(world)
+    spend(world, behind, 1.0)
+    spend(world, ahead, 1.1)
+    world.answer_voids()
+    spend(world, behind, 0.2)
+    assert working(world) == [ahead]

@@ -93,14 +93,23 @@ class Loop(NamedTuple):
         return f"the same tool call {self.repeats} times with the same result: {call}"
 
 
+class _Noticed(NamedTuple):
+    """A loop and the agent's edits at the time of its notice."""
+
+    total: int
+    earlier_runs: int
+    edits: object
+
+
 @dataclass(slots=True)
 class LoopGuard:
     """Gives a looping agent one notice, and stops it if it goes on."""
 
     loop: Loop | None = None
     """The loop that the agent is in."""
-    _noticed: dict[frozenset[str], int] = field(default_factory=dict)
-    """The total of each cycle at the time of its notice."""
+    edits: object = None
+    """Any value that changes with the agent's edits."""
+    _noticed: dict[frozenset[str], _Noticed] = field(default_factory=dict)
 
     def check(self, uses: Sequence[ToolUse], title: str) -> str:
         """Return the notice that is due after the tool calls of a conversation; empty if none is.
@@ -111,13 +120,15 @@ class LoopGuard:
         loop = self.loop = find_loop(uses)
         if loop is None:
             return ""
-        cycle = frozenset(loop.calls)
-        if cycle not in self._noticed:
-            self._noticed[cycle] = loop.total
+        cycle, earlier_runs = frozenset(loop.calls), loop.total - loop.repeats
+        noticed = self._noticed.get(cycle)
+        # An agent that has left its loop and edited files, as to mend a flaky test, has heeded the notice.
+        if noticed is None or (earlier_runs > noticed.earlier_runs and self.edits != noticed.edits):
+            self._noticed[cycle] = _Noticed(loop.total, earlier_runs, self.edits)
             return loop_message(loop.description)
-        # A compaction removes earlier calls from the conversation.
-        self._noticed[cycle] = min(self._noticed[cycle], loop.total)
-        if loop.total >= self._noticed[cycle] + loop.limit:
+        if loop.total < noticed.total:  # a compaction has removed earlier calls from the conversation
+            self._noticed[cycle] = noticed._replace(total=loop.total, earlier_runs=earlier_runs)
+        elif loop.total >= noticed.total + loop.limit:
             raise AgentError(
                 f"{title} was stopped in a loop: despite a notice, it repeated {loop.description}"
             )

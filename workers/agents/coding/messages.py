@@ -189,7 +189,7 @@ def loop_message(repeated: str) -> str:
     return (
         f"You have repeated {repeated}\nThat is no progress, and you will be stopped if you go on. Try "
         "another way, or end and say what keeps you from the task. If you are waiting for something, put a "
-        "`sleep` into the command."
+        "`sleep` into the command. To repeat a command on purpose, run it in one shell loop."
     )
 
 

@@ -293,6 +293,7 @@ class AgentRun:
             raise self.calls.failure
         self._note_session(progress)
         made = await self.checkout.collect()
+        self._loops.edits = {edit.path: edit.after for edit in made.edits}
         spent = self.calls.spent
         activity = Activity(
             step=progress.step,

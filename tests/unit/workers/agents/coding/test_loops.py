@@ -132,3 +132,21 @@ def test_another_loop_gets_its_own_notice():
     assert guard.check(uses(steps), "A")
     assert guard.check(uses([*steps, shell("pwd")]), "A") == "" and guard.loop is None
     assert guard.check(uses([*steps, *[shell("pwd")] * 20]), "A")
+
+
+def test_a_flaky_test_may_be_repeated_again_after_its_fix():
+    guard, steps = LoopGuard(), [shell("pytest")] * 5
+    assert guard.check(uses(steps), "A")
+    guard.edits = {"a.py": "mended"}
+    steps += [("Edit", {"path": "a.py"}, "ok"), *[shell("pytest")] * 5]
+    assert "5 times" in guard.check(uses(steps), "A")
+    with pytest.raises(AgentError):
+        guard.check(uses([*steps, *[shell("pytest")] * 5]), "A")
+
+
+def test_a_loop_that_edits_a_file_itself_is_stopped():
+    guard, steps = LoopGuard(), [shell("echo a >> a")] * 5
+    assert guard.check(uses(steps), "A")
+    guard.edits = {"a": "longer"}
+    with pytest.raises(AgentError):
+        guard.check(uses(steps * 2), "A")

@@ -1,6 +1,6 @@
 """Decides how many goals a budget lets work at once, so that it buys finished goals instead of drafts.
 
-A further goal starts only with money to spare, so the last ones run one by one. If the rest does not even
+Unless the rest pays for all goals, a further one starts only with money to spare. If the rest does not even
 pay for the goals that work, those that are least far along pause. Amounts are billionths of a dollar.
 """
 
@@ -19,7 +19,7 @@ LEAST_REMAINING = 0.25
 MARGIN = 4
 """A goal starts only if the rest pays this many times for it and for those that work."""
 FEW_GOALS = 10
-"""So many need no margin to go on, nor to start at once if none has ended. More need half of it to go on."""
+"""So many need no margin to go on, nor to start if no others are left. More need half of it to go on."""
 
 
 def expected_cost(costs: GoalCosts) -> float:
@@ -41,7 +41,7 @@ def affordable_goals(rest: int, costs: GoalCosts, working: Sequence[int], waitin
     expected = expected_cost(costs)
     remaining = (max(expected - spent, LEAST_REMAINING * spent) for spent in (*working, *waiting))
     needs = list(accumulate(remaining))
-    if not needs or (not costs.ended and len(needs) <= FEW_GOALS and needs[-1] <= rest):
+    if not needs or (len(needs) <= FEW_GOALS and needs[-1] <= rest):
         return len(needs)
     with_margin = sum(MARGIN * need <= rest for need in needs)
     margin = 1 if len(working) <= FEW_GOALS else MARGIN / 2

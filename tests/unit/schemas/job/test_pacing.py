@@ -113,7 +113,7 @@ def test_an_old_log_starts_all_goals():
 def test_the_goal_that_is_furthest_along_goes_on_and_a_paused_one_loses_no_round():
     world = started(3, 10, max_rounds=1)
     behind, middle, ahead = working(world)
-    for task, usd in ((behind, 0.2), (middle, 0.5), (ahead, 3)):
+    for task, usd in ((behind, 0.2), (middle, 0.5), (ahead, 4)):
         spend(world, task, usd)
     world.answer_voids()
     assert working(world) == [ahead]
@@ -169,3 +169,11 @@ def test_the_cut_call_of_a_paused_goal_does_not_make_it_overtake():
     world.answer_voids()
     spend(world, behind, 0.2)
     assert working(world) == [ahead]
+
+
+def test_the_last_goals_start_together_if_the_rest_pays_for_all_of_them():
+    world = started(12, 20)
+    for task in working(world)[:2]:
+        spend(world, task, 1.4)
+        finish(world, task)
+    assert len(working(world)) == 10

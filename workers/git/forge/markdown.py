@@ -20,7 +20,9 @@ def inline(text: str, limit: int) -> str:
 def block(text: str, limit: int) -> str:
     """Return a text as a code block that it can't end, without mentions, references, markers or secrets."""
     text = _CONTROL.sub("", PATTERN_REDACTOR(text)).strip("\n")
-    text = defuse(text[:limit] + "…" * (len(text) > limit)).replace("<!--", "<!\N{ZERO WIDTH SPACE}--")
+    text = defuse(text[:limit] + "…" if len(text) > limit else text).replace(
+        "<!--", "<!\N{ZERO WIDTH SPACE}--"
+    )
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
     return f"{fence}text\n{text}\n{fence}"
 
@@ -41,11 +43,11 @@ def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]
     kept = []
     for name, text in sections.items():
         pattern = rf"<!-- convoy:begin {name} (\w+) -->(.*?)<!-- convoy:end {name} -->"
-        found = re.search(pattern, body, re.DOTALL)
-        if found is not None and found[1] == _digest(text):
+        match = re.search(pattern, body, re.DOTALL)
+        if match is not None and match[1] == _digest(text):
             continue
-        if found is not None and found[1] == _digest(found[2]):
-            body = body[: found.start()] + _marked(name, text) + body[found.end() :]
+        if match is not None and match[1] == _digest(match[2]):
+            body = body[: match.start()] + _marked(name, text) + body[match.end() :]
         elif text:
             kept.append(name)
     return body, kept

@@ -36,7 +36,6 @@ class Record(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def at(self) -> TopicPartition:
-        """The partition that it came from."""
         return TopicPartition(self.topic, self.partition)
 
 
@@ -63,7 +62,7 @@ class Committed:
 class RebalanceListener(Protocol):
     """The callbacks for a consumer's partitions. They are called in order, while it polls or closes.
 
-    The bus waits for each of these before it goes on, so that `revoked` can still commit.
+    The bus waits for each of these before it continues, so that `revoked` can still commit.
     """
 
     async def assigned(
@@ -89,12 +88,12 @@ class Consumer(Protocol):
     """How often a broker was lost. One that was killed may have lost what it had acknowledged."""
 
     @property
-    def is_broker_away(self) -> bool:
-        """Whether no broker answered when one was last asked."""
+    def is_broker_down(self) -> bool:
+        """Whether no broker answered at the last check."""
         return False
 
     async def poll(self, max_records: int, timeout: float) -> Sequence[Record]:
-        """Return the next records, at most so many, waiting at most `timeout` seconds for the first.
+        """Return up to `max_records` records, waiting at most `timeout` seconds for the first.
         Rebalances happen in here.
 
         Raises:
@@ -127,7 +126,7 @@ class Consumer(Protocol):
         ...
 
     async def seek(self, partition: TopicPartition, offset: int) -> None:
-        """Read on from this offset."""
+        """Continue reading from this offset."""
         ...
 
     async def pause(self, partitions: Sequence[TopicPartition]) -> None:
@@ -135,9 +134,7 @@ class Consumer(Protocol):
         is not paused."""
         ...
 
-    async def resume(self, partitions: Sequence[TopicPartition]) -> None:
-        """Fetch from these partitions again."""
-        ...
+    async def resume(self, partitions: Sequence[TopicPartition]) -> None: ...
 
     async def close(self) -> None:
         """Leave the group (`revoked` is called for what is still assigned)."""
@@ -150,8 +147,8 @@ class Producer(Protocol):
     async def write(self, outputs: Sequence[Outgoing]) -> None:
         """Write records, those of a partition in their order. When this returns all of them are on the log.
 
-        If it raises, some may be there and others not. They can be written again: each has an id that
-        follows from what it is about, and readers drop repeated ones.
+        If it raises, some may be there and others not. They can be written again: each has a
+        deterministic id, and readers drop duplicates.
 
         Raises:
             Unavailable: one was not acknowledged in time.
@@ -161,7 +158,7 @@ class Producer(Protocol):
         ...
 
     async def close(self) -> None:
-        """Give up the producer, once what it has begun to write is acknowledged or given up."""
+        """Close the producer, once its pending writes are acknowledged or have failed."""
         ...
 
 
@@ -179,7 +176,7 @@ class Reader(Protocol):
     async def read(
         self, partition: TopicPartition, offset: int, max_records: int, timeout: float
     ) -> Sequence[Record]:
-        """Records from `offset` on, in order, at most so many; empty if `timeout` seconds brought none."""
+        """Return up to `max_records` records from `offset` on; empty if none arrives in `timeout` seconds."""
         ...
 
     async def position(self, partition: TopicPartition) -> int:
@@ -187,9 +184,7 @@ class Reader(Protocol):
         any read)."""
         ...
 
-    async def close(self) -> None:
-        """Give up the reader."""
-        ...
+    async def close(self) -> None: ...
 
 
 class Bus(Protocol):
@@ -211,13 +206,9 @@ class Bus(Protocol):
         """
         ...
 
-    def producer(self, client_id: str) -> Producer:
-        """Writes records."""
-        ...
+    def producer(self, client_id: str) -> Producer: ...
 
-    def reader(self) -> Reader:
-        """Create a reader without a group."""
-        ...
+    def reader(self) -> Reader: ...
 
     async def partition_counts(self, topics: Sequence[str]) -> Mapping[str, int]:
         """Return the partition count of each of the topics that exists.
@@ -235,6 +226,4 @@ class Bus(Protocol):
         """
         ...
 
-    async def close(self) -> None:
-        """Give up all clients."""
-        ...
+    async def close(self) -> None: ...

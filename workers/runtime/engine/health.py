@@ -28,7 +28,7 @@ class Health:
     turned_at: float = field(init=False)
     progressed_at: float = field(init=False)
     behind: bool = False
-    is_broker_away: bool = False
+    is_broker_down: bool = False
     stopped: dict[TopicPartition, str] = field(default_factory=dict)
     failure: str = ""
     """Why the engine does not run, until it is started again."""
@@ -40,7 +40,6 @@ class Health:
         self.turned_at = self.progressed_at = self.clock()
 
     def started(self) -> None:
-        """Note that the engine starts, for the first time or again."""
         self.turned_at = self.progressed_at = self.clock()
         self.behind, self.failure, self.interruption = False, "", ""
         self.stopped.clear()
@@ -72,17 +71,17 @@ class Health:
     def problems(self) -> tuple[str, ...]:
         """Return why the engine is not healthy; empty if it is."""
         stopped = (f"{at.topic}/{at.partition} is stopped: {why}" for at, why in self.stopped.items())
-        return (*stopped, *self.obstacles())
+        return (*stopped, *self.stall_reasons())
 
-    def obstacles(self) -> tuple[str, ...]:
+    def stall_reasons(self) -> tuple[str, ...]:
         """Return why the engine as a whole makes no progress. While one partition is stopped, the others go
         on."""
         if self.failure:
             return (self.failure,)
-        now, found = self.clock(), []
+        now, reasons = self.clock(), []
         if self.is_hanging:
-            found.append(f"the loop has not turned for {now - self.turned_at:.0f} s")
+            reasons.append(f"the loop has been blocked for {now - self.turned_at:.0f} s")
         if self.behind and now - self.progressed_at > self.progress_limit:
-            why = f": {self.interruption}" if self.interruption else " though there is work"
-            found.append(f"no progress for {now - self.progressed_at:.0f} s{why}")
-        return tuple(found)
+            why = f": {self.interruption}" if self.interruption else " although work is pending"
+            reasons.append(f"no progress for {now - self.progressed_at:.0f} s{why}")
+        return tuple(reasons)

@@ -149,6 +149,8 @@ def test_what_cannot_be_shared_is_reported(tmp_path):
         ("pass", "cat ../local/db.json", "local/db.json"),
         ("from dotenv import load_dotenv", "false", ".env"),
         ("key = process.env.KEY", "false", ""),
+        ("import dotenv; (", "python3 main.py", ""),
+        ("import dotenv", "echo 'main.py:1: error: Name \"x\" is not defined'; false", ""),
     ],
 )
 def test_a_failed_check_stops_the_job_only_with_evidence_that_it_needs_a_file(project, code, check, needed):
@@ -157,6 +159,12 @@ def test_a_failed_check_stops_the_job_only_with_evidence_that_it_needs_a_file(pr
     assert result.executed == (not needed)
     assert f"/repo/{needed or '.env'}`" in result.remedy
     assert needed or "'app/own.ini', '.env'" in result.remedy.replace(" and ", ", ")
+
+
+def test_a_file_that_only_compose_loads_stops_no_job(project):
+    commands = SnapshotCommands(project.preparations, CheckSetup(check="false"))
+    tree = project.tree().with_file("docker-compose.yml", b"services: {web: {env_file: .env}}")
+    assert asyncio.run(run_preflight(commands, tree)).executed
 
 
 def test_a_program_in_an_ignored_folder_is_to_be_installed_and_not_shared(project):

@@ -14,12 +14,17 @@ _MAX_LINE_CHARS = 1_000
 """The rest of a line is not searched, so that no pattern takes long."""
 
 _FAILED_TESTS = gather(lambda ecosystem: ecosystem.failed_tests)
-_ERRORS = (
+_SOURCE_ERRORS = (
     r"(?:\[ERROR\] |e: )?\S+\.\w+(?::\d+|:\[\d+,\d+\]|\(\d+,\d+\)).{0,12}\b(?i:error)\b",  # compilers, mypy
     r"\[ERROR\] \S+\.\w+:\[\d+,\d+\]|\S+\.go:\d+:\d+: |\S+\.py:\d+:\d+: [A-Z]+\d+ ",  # javac, Go, linters
+    r"\d+:\d+ +error +\S|[A-Z]{1,4}\d{3,4} \S",  # ESLint, Ruff
+    r"error\[E\d+\]: |(?:Syntax|Indentation)Error: (?!.*JSON)",  # rustc, interpreters
+)
+"""Errors that a tool finds in the source without running it."""
+_ERRORS = (
+    *_SOURCE_ERRORS,
     r"[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::|$)|panic: |thread '.*' .*panicked at ",
     r"(?:error|fatal|ERROR|FATAL)(?:\[\w+\])?: ",
-    r"\d+:\d+ +error +\S|[A-Z]{1,4}\d{3,4} \S",  # ESLint, Ruff
 )
 _SUMMARY = re.compile("|".join((r"\W*$", *gather(lambda ecosystem: ecosystem.last_lines))))
 """Lines with which tools end, whatever has failed."""
@@ -38,6 +43,11 @@ def find_cause(output: str) -> str:
 def find_failed_tests(output: str) -> list[str]:
     """Return the tests that an output reports as failed."""
     return list(dict.fromkeys(found[1] for found in _matches(_FAILED_TESTS, _unmarked_lines(output))))
+
+
+def has_source_error(output: str) -> bool:
+    """Return whether a compiler or a linter has found fault with the source."""
+    return any(_matches(_SOURCE_ERRORS, _unmarked_lines(output)))
 
 
 def describe_failed(tests: Sequence[str]) -> str:

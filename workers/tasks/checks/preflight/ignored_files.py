@@ -17,6 +17,7 @@ from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.isolation.toolchains.programs import matching
 from codeconvoy.workers.isolation.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
+from codeconvoy.workers.tasks.checks.commands.causes import has_source_error
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
@@ -26,7 +27,10 @@ _PLACE_OF_ERROR = re.compile(r"\bfrom .*|\S*(?:node_modules|site-packages)/\S*")
 _PATH = re.compile(r"[\w./@+-]*[./][\w./@+-]*\w")
 _DOTENV = re.compile(r"(?:.*/)?\.env(?:\.test)?(?:\.local)?")
 _LOADS_DOTENV = re.compile(rb"(?i:dotenv)|(?<![\w.)\]])\.env\b")
-_NO_CODE = re.compile(r".*(?:ignore|lock|-lock\.\w+|\.(?:md|rst))|(?:.*/)?\.env.*")
+_NO_CODE = re.compile(
+    r".*(?:ignore|lock|-lock\.\w+|\.(?:md|rst))|(?:.*/)?\.env.*"
+    r"|.*(?:compose[\w.-]*\.ya?ml|Dockerfile[\w.-]*)|\.(?:github|vscode|devcontainer)/.*"
+)
 _OUTPUT = re.compile(r".*(?:cache|\.(?:py[co]|log|o|so|class|tsbuildinfo|coverage|DS_Store))")
 
 
@@ -36,7 +40,7 @@ def name_ignored_files(
     """Add to the result of a preflight which ignored files are shared, and which a failed check may lack.
 
     The job stops if an error names such a file. It also stops if the project loads a `.env`, which fails
-    silently, and no test is known to pass.
+    silently, unless a test is known to pass or an error in the source explains the failure.
     """
     shared_files = commands.preparations.policy.toolchains.shared_files
     shared = sorted(path for path in place_files(shared_files, tree.clone) if path not in tree.files)
@@ -71,7 +75,8 @@ def _explain(
     nearby = [path for path in _nearby_paths(tree, setup.directory) if is_lacking(path)]
     dotenv = next(filter(_DOTENV.fullmatch, nearby), "")
     has_passing_tests = outcome.tests_passed or (report is not None and report.tests > len(report.failed))
-    if not needed and dotenv and not has_passing_tests and _loads_dotenv(tree, shell_line(setup.check)):
+    is_unexplained = not (needed or has_passing_tests or has_source_error(outcome.excerpt))
+    if is_unexplained and dotenv and _loads_dotenv(tree, shell_line(setup.check)):
         needed = dotenv
     if needed and checked.executed:  # otherwise the cause is known, such as a program in an ignored .venv
         reason = f"the check needs the ignored file {needed}, which a checkout lacks: {outcome.cause}"

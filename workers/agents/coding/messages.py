@@ -258,7 +258,7 @@ def side_work_message(named: str) -> str:
     return (
         f"Only the files of your working tree are taken, and they lack these edits: {named}. Apply those "
         "that the task needs. Then remove each of these stashes and branches, with `git stash drop` or "
-        "`git branch -D`."
+        "`git branch -D`. If git can't read the repository, repair or delete `.git`."
     )
 
 

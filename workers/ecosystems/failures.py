@@ -89,7 +89,8 @@ SYMPTOMS = (
     ),
     Symptom(
         Fault.CANNOT_START,
-        r"^(?:error: |× )[Ff]ailed to (?:download|fetch|get `)|^error: no matching package named "
+        r"^(?:error: |× )Failed to (?:download|fetch)|^error: failed to (?:download |get `)"
+        r"|^error: no matching package named "
         r'|^npm (?:error|ERR!) code (?:EAI_AGAIN|ENOTFOUND|ENOTCACHED)$|@v\S+: Get "\S+/@v/|GOPROXY=off$'
         r"|^\[(?:ERROR|FATAL)\] .*(?:Could not transfer artifact|in offline mode)",
         NETWORK_REMEDY,

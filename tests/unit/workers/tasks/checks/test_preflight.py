@@ -152,6 +152,7 @@ def test_a_missing_start_folder_is_named(tmp_path):
         "E   ModuleNotFoundError: No module named 'shop.cart'\n1 error",
         "Error: Cannot find module './shop'",
         "ModuleNotFoundError: No module named 'cart'",
+        "error: failed to fetch the cart",
         "--- Captured stderr ---\n/bin/sh: 1: convert: not found\n1 failed",
         "error[E0425]: cannot find function `total` in this scope",
         "make: *** [Makefile:2: test] Error 1",

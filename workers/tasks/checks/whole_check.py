@@ -87,6 +87,7 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         last,
         status=CheckOutcome.TIMED_OUT if any(one.timed_out for one in outcomes) else last.status,
         output=end_of("\n\n".join(sections)),
+        excerpt="\n".join(outcome.excerpt for outcome in failed.values()),
         tests_passed=last.tests_passed if failed else sum(one.tests_passed for one in outcomes),
         seconds=max(one.seconds for one in outcomes),
         is_remembered=all(one.is_remembered for one in outcomes),

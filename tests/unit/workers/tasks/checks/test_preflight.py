@@ -118,6 +118,11 @@ def test_a_broken_environment_is_no_red_base(tmp_path, code, thing, setting):
     assert setting in result.remedy
 
 
+def test_a_missing_server_is_found_in_any_named_check(tmp_path):
+    result = preflight(tmp_path, {"api": "echo connect ECONNREFUSED; false", "lint": "false"})
+    assert not result.executed and "the check needs a server" in result.reason
+
+
 @pytest.mark.parametrize("code", ["{}['SHOP_KEY']", "open('never-written.log')"])
 def test_a_bug_that_resembles_a_broken_environment_is_a_red_base(tmp_path, code):
     assert preflight(tmp_path, f'python3 -c "{code}"').executed

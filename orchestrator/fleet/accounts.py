@@ -13,8 +13,8 @@ from pydantic import SecretStr
 
 from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.configured_accounts import claude_account, configured_account
-from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.coding.programs.configured_accounts import claude_account, configured_account
+from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.llm.clouds import cloud
 from codeconvoy.workers.llm.provider import key_variable
 from codeconvoy.workers.llm.providers.servers import NO_KEY, SUBSCRIPTIONS, Account, is_same_server
@@ -103,7 +103,7 @@ def _options(role: Role, account: Account | None) -> Mapping[str, str]:
     if options.pop("login", None):  # the token for unattended use takes its place
         options.setdefault("internet", "true")
     if account.unsupported and not options.keys() & {"base_url", "key"}:
-        return {**options, "unsupported": account.unsupported}
+        return {**options, "unsupported": account.unsupported, "remedy": account.remedy}
     if account.url:
         options.setdefault("base_url", account.url)
     if "key" in options:

@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import tracing
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.encoding.registry import ConfluentRegistry
+from codeconvoy.schemas.encoding.schema_registry import ConfluentRegistry
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
@@ -230,7 +230,7 @@ async def connect(
     client = kafka_settings(settings, found.kafka)
     if process == CLIENT:  # a process of the fleet repeats a write that timed out; a command has one attempt
         client = {"delivery.timeout.ms": f"{RETRY_SECONDS * 1000:.0f}", **client}
-    bus = KafkaBus(client, embedded=found.embedded, patience=patience)
+    bus = KafkaBus(client, embedded=found.embedded, answer_seconds=patience)
     redis = open_redis(found.redis)
     fleet = Fleet(
         bus=bus,

@@ -16,6 +16,7 @@ from codeconvoy.schemas.job.escalation import escalate
 from codeconvoy.schemas.job.review import Poll, ReviewPanel, Subject
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step, more
+from codeconvoy.schemas.reasons import Reason
 from codeconvoy.schemas.results import Reviewed, Tested, Worked
 from codeconvoy.schemas.tasks import RevertWork, ReviewWork, RunWork, TestWork
 from codeconvoy.schemas.votes import Decision
@@ -29,8 +30,10 @@ MAX_OBSTACLES = 20
 
 def failures_of(states: Sequence[TaskState]) -> str:
     """Describe the tasks that are not done; empty if all are."""
-    unfinished = (one for one in states if one.status is not TaskStatus.DONE)
-    return "; ".join(one.reason if one.is_stopped else f"{one.task.role}: {one.reason}" for one in unfinished)
+    unfinished = (state for state in states if state.status is not TaskStatus.DONE)
+    return "; ".join(
+        state.reason if state.is_stopped else f"{state.task.role}: {state.reason}" for state in unfinished
+    )
 
 
 class ReviewedFile(Subject):
@@ -85,13 +88,15 @@ class ReviewedFile(Subject):
                 if author.discussion.votes:
                     self.step.put_task(without_votes(author))
             approvals = (
-                one for one in poll.reviews if isinstance(one.result, Reviewed) and one.result.approved
+                review
+                for review in poll.reviews
+                if isinstance(review.result, Reviewed) and review.result.approved
             )
-            self._unit = replace(self._unit, reviewed=min(one.change for one in approvals))
+            self._unit = replace(self._unit, reviewed=min(approval.change for approval in approvals))
 
     @override
     def objections(self, poll: Poll) -> str:
-        votes = (one.result for one in poll.reviews if isinstance(one.result, Reviewed))
+        votes = (review.result for review in poll.reviews if isinstance(review.result, Reviewed))
         comments = "; ".join(comment for vote in votes if not vote.approved for comment in vote.comments)
         return "review: " + (comments or failures_of(poll.reviews) or "no quorum")
 
@@ -209,16 +214,16 @@ class ReviewedFile(Subject):
         self.step.put_unit(self._unit, stage=stage, reason=failures or self._note or self._unit.untested)
 
     @override
-    def reject(self, feedback: str) -> None:
+    def reject(self, feedback: Reason) -> None:
         if self.step.can_retry(author := self._last_author):
             self.step.send_again(author, feedback)
         elif not escalate(self.step, author, feedback):
             self.discard(feedback)
             return
-        self._enter(Stage.GENERATE, author.task.task_id, reason=feedback)
+        self._enter(Stage.GENERATE, author.task.task_id, reason=str(feedback))
 
     @override
-    def discard(self, reason: str) -> None:
+    def discard(self, reason: Reason) -> None:
         step, unit = self.step, self._unit
         own = tuple(filter(None, (*unit.authors, unit.tester)))
         changed = dict.fromkeys(path for task_id in own for path in step.tasks[task_id].changed)
@@ -227,9 +232,9 @@ class ReviewedFile(Subject):
             other = step.units[path]
             step.put_unit(other, left=other.left + own)
         if paths := tuple(path for path in changed if path not in apart):
-            self._revert(own + unit.left, paths, reason)
+            self._revert(own + unit.left, paths, str(reason))
         else:
-            self._fail(reason)
+            self._fail(str(reason))
 
     def _has_own_review(self, path: str) -> bool:
         """Return whether another file is reviewed as a unit, which needs a change by that unit's authors."""
@@ -242,7 +247,7 @@ class ReviewedFile(Subject):
         step, unit = self.step, self._unit
         task_id = ids.task_id(step.job.job_id, "revert", GIT_ROLE, unit.unit_id, unit.visits + 1)
         if not step.spec.retry.follow_up:  # a follow-up builds on work that was accepted
-            tasks += tuple(one for own in tasks for one in step.tasks[own].task.continues)
+            tasks += tuple(earlier for own in tasks for earlier in step.tasks[own].task.continues)
         work = RevertWork(job_id=step.job.job_id, paths=paths, reason=reason, tasks=tasks)
         step.send_to_service(task_id, work, paths[0], unit.unit_id)
         self._enter(Stage.REVERT, task_id, reason=reason)

@@ -25,6 +25,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.reasons import CodedReason, Reason
 from codeconvoy.schemas.results import Imported, Overlap, Planned, Published, Result
 from codeconvoy.schemas.tasks import EarlierProposal, Task
 from codeconvoy.schemas.votes import PERSON
@@ -149,7 +150,6 @@ class Stage(StrEnum):
 
     @property
     def ended(self) -> bool:
-        """Whether the unit has come to its end."""
         return self is Stage.DONE or self is Stage.FAILED
 
 
@@ -188,6 +188,8 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     """The causes that have delayed the task, the latest last."""
     reason: str = ""
     """The reason why the latest round was given up, or did not land."""
+    coded_reason: CodedReason | None = None
+    """The code and values of `reason`, if it has any. `Step.move` sets both."""
 
     result: Result | None = None
     former: EarlierProposal | None = None
@@ -216,6 +218,11 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     conversation: parts.ConversationState = parts.ConversationState()
     extra_rounds: parts.ExtraRounds = parts.ExtraRounds()
     control: parts.TaskControl = parts.TaskControl()
+
+    @property
+    def why(self) -> Reason:
+        """The `reason`, with its code if it has one."""
+        return self.coded_reason or self.reason
 
     @property
     def is_stopped(self) -> bool:
@@ -255,12 +262,12 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     @property
     def unread(self) -> tuple[UserMessage, ...]:
         """The messages that its agent had not read when its last round ended."""
-        return tuple(one for one in self.task.messages if one.number > self.delivered)
+        return tuple(message for message in self.task.messages if message.number > self.delivered)
 
     @property
     def weakened_tests(self) -> tuple[CheckFinding, ...]:
         """The findings about tests and the check. A campaign names what it has silenced apart."""
-        return tuple(one for one in self.weakened if not one.silences)
+        return tuple(finding for finding in self.weakened if not finding.silences)
 
     @property
     def waits_for_needs(self) -> bool:
@@ -437,7 +444,6 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
     @property
     def rule_texts(self) -> tuple[str, ...]:
-        """The texts of these rules."""
         return tuple(rule.text for rule in self.rules)
 
     @property
@@ -452,7 +458,6 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
     @property
     def has_gate(self) -> bool:
-        """Whether the job's workspace has a gate."""
         return self.imported is not None and self.imported.has_gate
 
     @property

@@ -168,10 +168,10 @@ def required_keys(record: ProposalRecord) -> RequiredKeys:
             paths = [listed.path for listed in files]
             return RequiredKeys(frozenset(paths), _names(paths))
         case Close(judged=judged, tasks=tasks):
-            return RequiredKeys(frozenset(one.path for one in judged), rounds=frozenset(tasks), jobs=job)
+            return RequiredKeys(frozenset(file.path for file in judged), rounds=frozenset(tasks), jobs=job)
         case Proposed(edits=edits, carried=carried, reads=reads, earlier=earlier):
             paths = [edit.path for edit in edits]
-            seen = (*reads, *(read.path for read in earlier), *(one.path for one in carried))
+            seen = (*reads, *(read.path for read in earlier), *(file.path for file in carried))
             known = frozenset((*paths, *seen))
             return RequiredKeys(known, _names(paths), task, job)
         case _:
@@ -193,6 +193,8 @@ def _void(workspace: Workspace, void: Void) -> Answer:
         is_retryable=void.is_retryable,
         is_over_budget=void.is_over_budget,
         refusal=void.refusal,
+        check_cause=void.check_cause[:MAX_REASON_CHARS],
+        failed_tests=void.failed_tests,
     )
 
 
@@ -263,8 +265,8 @@ def _on_proposed(
         if proposed.dequeues != NOT_QUEUED:
             return _merge_again(workspace, record, known, proposed)
         return _on_conflict(workspace, record, known, proposed, offset)
-    except BadInput as bad:
-        return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(bad)))
+    except BadInput as error:
+        return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(error)))
 
 
 def _question(
@@ -461,7 +463,12 @@ def _on_check_failed(
     output = last_lines(failed.output, MAX_CHECK_OUTPUT_CHARS) or "no output"
     answer = _answer(workspace, AnswerKind.SENT_BACK, f"the check fails with it on snapshot {failed.head}")
     merged = msgspec.structs.replace(known, conflict=None)
-    answer = msgspec.structs.replace(answer, check_output=output, check_cause=failed.cause[:MAX_REASON_CHARS])
+    answer = msgspec.structs.replace(
+        answer,
+        check_output=output,
+        check_cause=failed.cause[:MAX_REASON_CHARS],
+        failed_tests=failed.failed_tests,
+    )
     if failed.misses_quota:
         answer = msgspec.structs.replace(answer, reason=answer.check_cause, misses_quota=True)
     return _settle(workspace, record, merged, answer)
@@ -473,7 +480,7 @@ def _merge_again(
     """Return a queued proposal to its strategies, because it conflicts with changes that have passed it."""
     earlier, strategies = known.conflict, strategies_of(workspace, proposed)
     if earlier is not None and earlier.merge.number >= MAX_MERGES:
-        strategies = tuple(one for one in strategies if one not in IN_WORKERS)
+        strategies = tuple(strategy for strategy in strategies if strategy not in IN_WORKERS)
     conflict = Conflict(
         proposal=earlier.proposal if earlier else known.queued,
         merge=earlier.merge if earlier else _NO_TRY,
@@ -508,8 +515,8 @@ def _on_conflict(
     if conflict is None or proposed.merge != conflict.merge:
         return workspace, IGNORED
     if proposed.merge.strategy is Strategy.LAST_WRITER_WINS:
-        tried = {one.strategy for one in conflict.tried}
-        left = tuple(one for one in strategies_of(workspace, proposed) if one not in tried)
+        tried = {attempt.strategy for attempt in conflict.tried}
+        left = tuple(strategy for strategy in strategies_of(workspace, proposed) if strategy not in tried)
         reason = f"may not replace what has changed meanwhile: {', '.join(moved[:5])}"
         after = msgspec.structs.replace(conflict, files=moved, next=left)
         return _fail_strategy(workspace, record, known, after, reason)
@@ -546,20 +553,29 @@ def _on_unmerged(
     conflict = known.conflict
     if conflict is None or unmerged.merge != conflict.merge:
         return workspace, IGNORED
-    return _fail_strategy(workspace, record, known, conflict, unmerged.reason)
+    return _fail_strategy(workspace, record, known, conflict, unmerged.reason, unmerged.paths)
 
 
 def _fail_strategy(
-    workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict, reason: str
+    workspace: Workspace,
+    record: ProposalRecord,
+    known: Round,
+    conflict: Conflict,
+    reason: str,
+    paths: tuple[str, ...] = (),
 ) -> tuple[Workspace, Verdict]:
     """Go on to the next strategy, since the present one has failed."""
     failed = Tried(strategy=conflict.merge.strategy, reason=reason[:MAX_REASON_CHARS])
     after = msgspec.structs.replace(conflict, tried=(*conflict.tried, failed), overtaken=0)
-    return _try_next(workspace, record, known, after)
+    return _try_next(workspace, record, known, after, paths)
 
 
 def _try_next(
-    workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict
+    workspace: Workspace,
+    record: ProposalRecord,
+    known: Round,
+    conflict: Conflict,
+    unmerged: tuple[str, ...] = (),
 ) -> tuple[Workspace, Verdict]:
     """Go on to the next strategy of a conflict; send the proposal back if a worker can't carry it out."""
     following = conflict.next
@@ -574,7 +590,9 @@ def _try_next(
     if strategy is None or strategy not in IN_WORKERS:
         reason = conflict.tried[-1].reason if conflict.tried else "files that it edits have changed since"
         answer = _answer(workspace, AnswerKind.SENT_BACK, reason)
-        sent_back = msgspec.structs.replace(answer, tried=conflict.tried, strategies=following)
+        sent_back = msgspec.structs.replace(
+            answer, tried=conflict.tried, strategies=following, unmerged=unmerged
+        )
         return _settle(workspace, record, known, sent_back)
     return _start_merge(workspace, record, known, msgspec.structs.replace(conflict, next=rest), strategy)
 
@@ -623,7 +641,7 @@ def _close(workspace: Workspace, job_id: str, close: Close, end: JobEnd) -> tupl
     """End a job, unless a file that its reviews and tests judged has changed since."""
     if close.number < end.number:
         return workspace, IGNORED
-    moved = tuple(one.path for one in close.judged if workspace.file(one.path).change > one.snapshot)
+    moved = tuple(file.path for file in close.judged if workspace.file(file.path).change > file.snapshot)
     if moved:
         answer = _answer(
             workspace, AnswerKind.SENT_BACK, f"changed since they were judged: {', '.join(moved[:5])}"
@@ -635,5 +653,7 @@ def _close(workspace: Workspace, job_id: str, close: Close, end: JobEnd) -> tupl
     jobs = workspace.jobs.updated({job_id: JobEnd(number=close.number, answer=answer)})
     own = (task for task in close.tasks if task in workspace.rounds)
     rounds = workspace.rounds.updated({t: None for t in own if workspace.round(t).job_id == job_id})
-    left = gate.dequeue(workspace.gate, {one.task_id for one in workspace.gate.queue if one.job_id == job_id})
+    left = gate.dequeue(
+        workspace.gate, {entry.task_id for entry in workspace.gate.queue if entry.job_id == job_id}
+    )
     return msgspec.structs.replace(workspace, jobs=jobs, rounds=rounds, gate=left), Verdict(answer)

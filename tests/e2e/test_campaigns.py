@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.actions.requests import request
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.actions.send_request import request
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
-from tests.support import campaign_agent
-from tests.support.daily_jobs import texts_of
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import git, repository
-from tests.support.services import erase_prefix
+from tests.support.agents import campaign_agent
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import git, repository
+from tests.support.servers.services import erase_prefix
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.daily_jobs import texts_of
 
 SCRIPT = """#!/bin/sh
 message=$(cat)
@@ -50,7 +50,7 @@ def fleet(kafka, redis_server, tmp_path_factory):
         f'[roles.{role}]\nkind = "edit"\nprovider = "agent"\noptions.argv = {json.dumps(argv)}\n'
         for role, argv in programs.items()
     )
-    with Fleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet"), roles=roles) as started:
+    with ProcessFleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet"), roles=roles) as started:
         started.share(*CORE, *programs)
         yield started
         report = started.audit()
@@ -90,6 +90,7 @@ def test_a_silencer_is_named_a_breaker_lands_nothing_and_no_tip_is_red(fleet, tm
     assert f"silenced  in {silenced} places" in fleet.convoy("watch", ended["job_id"]).out
 
 
+@pytest.mark.extended
 def test_json_without_a_check_and_each_miss_goes_back(fleet, tmp_path):
     repo = repository(tmp_path / "notes", {"a.txt": b"old\n", "keep.txt": b"kept\n"})
     goal = (
@@ -126,6 +127,7 @@ def test_a_pilot_shows_its_diff_and_waits_and_a_rule_reaches_the_rest(fleet, tmp
     assert sorted(text.split()[0] for text in texts_of(repo, "result").values()) == ["fresh", "new"]
 
 
+@pytest.mark.extended
 def test_what_resists_is_named_and_a_retry_continues_on_the_branch(fleet, tmp_path):
     repo = repository(tmp_path / "hard", texts(2))
     goal = (
@@ -165,6 +167,7 @@ def test_what_a_finder_corrects_in_its_own_copy_is_still_a_problem(fleet, tmp_pa
     assert [one["path"] for one in found["problems"]] == ["app/m.py"]
 
 
+@pytest.mark.extended
 def test_problems_that_a_fix_uncovers_in_its_own_file_land_and_those_that_it_writes_do_not(fleet, tmp_path):
     repo = repository(tmp_path / "chain", {"a.txt": b"first\nold\nold\n"})
     goal = (

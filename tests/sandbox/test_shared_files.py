@@ -16,7 +16,7 @@ from codeconvoy.workers.isolation.toolchains.shared_files import (
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from tests.support.preparing import Project, plant
+from tests.support.worlds.preparing import Project, plant
 
 SECRET = "canary-4711-of-ann"
 DOTENV = f"SHOP_KEY={SECRET}\nPIN_SECRET=abc\nSESSION_KEY=change-me-please\nDEBUG=true\nHOST=shop.localhost\n"
@@ -138,7 +138,7 @@ def test_what_cannot_be_shared_is_reported(tmp_path):
     assert not files
     assert [problem.split(": ")[1].split(".")[0] for problem in problems] == [
         "No such file or directory",
-        "it is no regular file",
+        "it is not a regular file",
         "it is over 256 kB",
     ]
 

@@ -1,8 +1,8 @@
 """Checks answers of agents before they count.
 
-A validator says what is wrong with an answer, in words that its model can act on. It never
-repairs one. The standard ones refuse what a model makes up: files outside the task, emptied
-files, definitions that are gone. A role may add its own (option `validators`).
+A validator describes the flaws of an answer so that a model can act on them. It never repairs an answer. The
+standard ones refuse typical mistakes of models: files outside the task, emptied files and lost definitions. A
+role may add its own (option `validators`).
 """
 
 import ast
@@ -27,7 +27,7 @@ from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 DROPPED = "DROPPED:"
 """Marks a summary whose answer leaves something out on purpose."""
-_SAY_SO = f"Bring it in, or write {DROPPED} and the reason into the summary."
+_KEEP_OR_DROP = f"Bring it in, or write {DROPPED} and the reason into the summary."
 MAX_NAMES = 20
 """Names that one objection lists."""
 _ANSWERS: Mapping[RoleKind, type[Answer]] = {
@@ -39,7 +39,7 @@ _ANSWERS: Mapping[RoleKind, type[Answer]] = {
 }
 
 Validator = Callable[[Context, Answer], tuple[str, ...]]
-"""Gives the objections to an answer; none lets it pass."""
+"""Returns the objections to an answer; none if the answer is acceptable."""
 
 
 def objections(context: Context, answer: Answer, validators: Sequence[Validator]) -> tuple[str, ...]:
@@ -54,7 +54,6 @@ def writable(context: Context) -> dict[str, bytes | None]:
 
 
 def right_kind(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Require the kind of answer that the work asks for."""
     if context.kind is None:
         return (f"No agent does {type(context.task.work).__name__}.",)
     wanted = _ANSWERS[context.kind]
@@ -66,12 +65,12 @@ def within_task(context: Context, answer: Answer) -> tuple[str, ...]:
     if not isinstance(answer, Edits):
         return ()
     allowed, paths = writable(context), [file.path for file in answer.files]
-    found = [f"{path[:200]!r} is not a file of this task." for path in paths if path not in allowed]
+    flaws = [f"{path[:200]!r} is not a file of this task." for path in paths if path not in allowed]
     if len(set(paths)) < len(paths):
-        found.append("A file is answered twice.")
+        flaws.append("A file is answered twice.")
     if context.kind is RoleKind.TEST and any(file.content is None for file in answer.files):
-        found.append("The test file must not be deleted.")
-    return tuple(found)
+        flaws.append("The test file must not be deleted.")
+    return tuple(flaws)
 
 
 def not_emptied(context: Context, answer: Answer) -> tuple[str, ...]:
@@ -89,7 +88,6 @@ def not_emptied(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def not_too_large(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Require that no file grows beyond the limit of a proposal."""
     return tuple(
         f"{path!r} would have {len(content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}."
         for path, content, _ in _written(context, answer)
@@ -118,14 +116,14 @@ def keeps_definitions(context: Context, answer: Answer) -> tuple[str, ...]:
     """Require that an edit drops no definition that the task does not mention. It may move one."""
     if not isinstance(answer, Edits) or context.kind is not RoleKind.EDIT:
         return ()
-    asked, found = [context.task.goal, *context.task.feedback], list[str]()
+    asked, flaws = [context.task.goal, *context.task.feedback], list[str]()
     # Of a file that would be blank `not_emptied` speaks.
     after = {f.path: f.content for f in answer.files if f.content is None or not _blank(f.content)}
     for path, names in dropped(writable(context), after).items():
         if lost := [name for name in names if not mentioned(name, path, asked)]:
             some = ", ".join(lost[:MAX_NAMES]) + (", …" if len(lost) > MAX_NAMES else "")
-            found.append(f"{path!r} would no longer define {some}. The task does not ask for that: keep it.")
-    return tuple(found)
+            flaws.append(f"{path!r} would no longer define {some}. The task does not ask for that: keep it.")
+    return tuple(flaws)
 
 
 def has_unittests(context: Context, answer: Answer) -> tuple[str, ...]:
@@ -140,7 +138,6 @@ def has_unittests(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def gives_reasons(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Require a comment with each rejection."""
     if isinstance(answer, Vote) and not answer.approved and not any(c.strip() for c in answer.comments):
         return ("A vote against needs at least one comment that says why.",)
     return ()
@@ -154,19 +151,19 @@ def plan_in_scope(context: Context, answer: Answer) -> tuple[str, ...]:
     tasks = answer.tasks
     if not 1 <= len(tasks) <= MAX_TASKS_PER_JOB:
         return (f"A plan has 1 to {MAX_TASKS_PER_JOB} tasks, this one has {len(tasks)}.",)
-    found = [
+    flaws = [
         f"{task.role!r} is no role of this job (they are {', '.join(scope.roles)})."
         for task in tasks
         if task.role not in scope.roles
     ]
     paths = [path for task in tasks for path in (task.path, *task.also, *task.reads)]
-    found += [f"{path[:200]!r} is not a path inside the repository." for path in paths if not is_normal(path)]
+    flaws += [f"{path[:200]!r} is not a path inside the repository." for path in paths if not is_normal(path)]
     directories = {str(parent) for path in scope.files for parent in PurePosixPath(path).parents}
-    found += [f"{path!r} is a directory: name files of it." for path in paths if path in directories]
+    flaws += [f"{path!r} is a directory: name files of it." for path in paths if path in directories]
     if len({(task.role, task.path) for task in tasks}) < len(tasks):
-        found.append("A role has two tasks for one path: make them one.")
-    found += map(str, islice(order_problems(tasks), 20))
-    return tuple(found[:20])
+        flaws.append("A role has two tasks for one path: make them one.")
+    flaws += map(str, islice(order_problems(tasks), 20))
+    return tuple(flaws[:20])
 
 
 def sound_merge(context: Context, answer: Answer) -> tuple[str, ...]:
@@ -182,7 +179,7 @@ def sound_merge(context: Context, answer: Answer) -> tuple[str, ...]:
     sides = Sides(before, context.file.content, context.merge.theirs.content)
     flaws = [f"{path!r}: {flaw}." for flaw in validate.objections(path, content, sides)]
     if lost := "" if DROPPED in answer.summary else lost_by_merge(path, sides, content):
-        flaws.append(f"{path!r} would lose what one side has: {lost!r}. {_SAY_SO}")
+        flaws.append(f"{path!r} would lose what one side has: {lost!r}. {_KEEP_OR_DROP}")
     return tuple(flaws)
 
 
@@ -198,11 +195,11 @@ def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
     if former is None or not isinstance(answer, Edits) or DROPPED in answer.summary:
         return ()
     after = {file.path: file.content for file in answer.files}
-    found = []
+    flaws = []
     for path, now in writable(context).items():
         if path not in former.shown:
             continue
-        # What is moved to another file of the answer is not lost.
+        # Lines that have moved to another file of the answer are not lost.
         moved = [content for other, content in after.items() if other != path and content is not None]
         new = b"\n".join([after.get(path, now) or b"", *moved])
         before = former.shown[path].content
@@ -210,10 +207,10 @@ def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
         if former.has_landed:
             before, own = own, None
         elif lost := find_loss(path, before, own, now, new, is_own=True):
-            found.append(f"{path!r} would lack what your earlier answer had: {lost!r}. {_SAY_SO}")
+            flaws.append(f"{path!r} would lack what your earlier answer had: {lost!r}. {_KEEP_OR_DROP}")
         if lost := find_loss(path, before, now, own, new):
-            found.append(f"{path!r} would lose what others have done meanwhile: {lost!r}. {_SAY_SO}")
-    return tuple(found)
+            flaws.append(f"{path!r} would lose what others have done meanwhile: {lost!r}. {_KEEP_OR_DROP}")
+    return tuple(flaws)
 
 
 STANDARD: tuple[Validator, ...] = (

@@ -14,7 +14,7 @@ from pygit2.enums import FileMode
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.command import raise_if_full
-from codeconvoy.workers.git.history import find_history, keep_history, shallow_commits
+from codeconvoy.workers.git.history_cache import find_history, keep_history, shallow_commits
 from codeconvoy.workers.git.source import Local, Source, common_directory, open_source
 
 logger = logging.getLogger(__name__)
@@ -82,9 +82,9 @@ def _lacking(copy: pygit2.Repository, commit: str, objects: pygit2.Odb) -> Itera
             waiting += [(oid, True), *((named, False) for named in _named_by(copy[oid]))]
 
 
-def _named_by(found: pygit2.Object) -> list[pygit2.Oid]:
-    if isinstance(found, pygit2.Commit):
-        return [found.tree_id, *found.parent_ids]
-    if isinstance(found, pygit2.Tree):
-        return [item.id for item in found if item.filemode != FileMode.COMMIT]
+def _named_by(git_object: pygit2.Object) -> list[pygit2.Oid]:
+    if isinstance(git_object, pygit2.Commit):
+        return [git_object.tree_id, *git_object.parent_ids]
+    if isinstance(git_object, pygit2.Tree):
+        return [item.id for item in git_object if item.filemode != FileMode.COMMIT]
     return []

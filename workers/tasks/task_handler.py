@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol
 
+import msgspec
 from cachetools import FIFOCache
 from typing_extensions import override
 
@@ -26,7 +27,9 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
+    CheckStillFails,
     Exhausted,
+    FilesNotMerged,
     OverBudget,
     Paused,
     Refused,
@@ -48,22 +51,24 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
 )
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
-from codeconvoy.workers.runtime.engine.handler import AWAY, Handler
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
-from codeconvoy.workers.tasks.redact_results import MAX_CHARS, redact_payload
+from codeconvoy.workers.tasks.redact_results import MAX_CHARS, clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end, run_while
 
 VISIBLE_SECONDS = 10.0
 """How long a task waits until the one before it on the same file is decided."""
 MAX_REMEMBERED = 1_000
 """Files whose last task is remembered."""
+MAX_UNMERGED_PATHS = 50
 MAX_DELAYS = 10_000
 """The number of rounds whose delays are remembered."""
 DELAYED_TRIES = 3
@@ -114,10 +119,10 @@ class TaskHandler(Handler):
         tracing: Tracing = OFF,
         reader: Reader | None = None,
         folders: Sequence[Path] = (),
-        is_broker_away: Callable[[], bool] = lambda: False,
+        is_broker_down: Callable[[], bool] = lambda: False,
     ) -> None:
         """`reader` is closed with the handler. No agent starts while a disk of the `folders` is full."""
-        self._pauses = Pauses(writer, redact, folders, is_broker_away)
+        self._pauses = Pauses(writer, redact, folders, is_broker_down)
         self._executor, self._codec = executor, codec
         self._workspaces, self._records, self._writer = workspaces, records, writer
         self._redact, self._tracing, self._reader = redact, tracing, reader
@@ -155,30 +160,30 @@ class TaskHandler(Handler):
         except Paused as pause:
             await self._pauses.report(task, pause)
             raise
-        except AWAY as away:
+        except OUTAGE_ERRORS as away:
             await self._report_delay(task, self._redact(str(away)))
             raise
 
     async def _handle(self, record: Record, task: Task) -> Sequence[Outgoing]:
         if not await is_awaited(self._workspaces, task):
             return ()
-        made = await self._load_stored(task)
-        if made is None and not task.is_last_call:
+        stored = await self._load_stored(task)
+        if stored is None and not task.is_last_call:
             self._pauses.check_start(task)
             await self._wait_for_previous(record.key)
-            made = await self._execute(task) if await self._wait_for_room(task) else None
-        if made is None:
+            stored = await self._execute(task) if await self._wait_for_room(task) else None
+        if stored is None:
             return ()
-        await self._workspaces.cache_contents(made)
+        await self._workspaces.cache_contents(stored)
         kind = kind_of(task.work)
         if kind.continues_round:
             # The next merge of this file is made on top of this one, or it would be overtaken.
-            await self._writer.append(made)
+            await self._writer.append(stored)
             await self._wait_until_decided(task, task.deadline_seconds)
             return ()
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
             self._last[record.key] = task
-        return (self._writer.outgoing(made),)
+        return (self._writer.outgoing(stored),)
 
     async def _execute_shared(self, task: Task) -> None:
         """Do work that serves a whole workspace.
@@ -217,7 +222,7 @@ class TaskHandler(Handler):
         if tries + 1 == DELAYED_TRIES:
             try:
                 await self._writer.report_delay(task, reason[:MAX_CHARS])
-            except AWAY:  # the job can't be told now either: the next try reports it
+            except OUTAGE_ERRORS:  # the job's log is unavailable too: the next try reports it
                 return
         self._delays[delay] = tries + 1
 
@@ -272,11 +277,9 @@ class TaskHandler(Handler):
             if kind_of(task.work).continues_round and error.retryable and clock() < ends:
                 # A strategy is given up for what is in the conflict, not for an outage of its merger.
                 raise Unavailable(task.role, error.reason, "It is retried") from error
-            payload = failure(
-                task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
-            )
-        except BadInput as bad:
-            payload = failure(task, str(bad), refusal=Refusal.of(bad))
+            payload = self._failure_by(task, error)
+        except BadInput as invalid:
+            payload = failure(task, str(invalid), refusal=Refusal.of(invalid))
         except Unavailable as unavailable:
             if should_wait(task, unavailable):
                 raise
@@ -296,7 +299,7 @@ class TaskHandler(Handler):
         try:
             self._writer.outgoing(record)
         except Unencodable as error:
-            # What is too large will be so again; what can't be written otherwise may be a model's slip.
+            # A proposal that is too large will be so again. Other failures may be a model's slip.
             is_retryable = not isinstance(error, TooLarge)
             record = self._record(task, failure(task, str(error), is_retryable))
         if kind_of(task.work).is_stored:
@@ -314,11 +317,23 @@ class TaskHandler(Handler):
         reason = f"its edits are too large: {excess}. Leave out generated files. {patch_hint(task.task_id)}"
         return failure(task, reason, is_retryable=True)
 
+    def _failure_by(self, task: Task, error: AgentError) -> ProposalPayload:
+        payload = failure(
+            task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
+        )
+        clean = partial(clean_text, redact=self._redact)
+        if isinstance(error, FilesNotMerged) and isinstance(payload, Unmerged):
+            return msgspec.structs.replace(payload, paths=tuple(map(clean, error.paths[:MAX_UNMERGED_PATHS])))
+        if isinstance(error, CheckStillFails) and isinstance(payload, Void):
+            tests = FailedTests.of(error.failed_tests, clean)
+            return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)
+        return payload
+
     def _record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
         return self._writer.record(task, redact_payload(payload, self._redact))
 
     async def _store(self, record: ProposalRecord) -> None:
-        """Store a result, however long the broker is away: doing the task again would cost more."""
+        """Store a result, however long the broker is unavailable: redoing the task would cost more."""
         storing = f"storing the result of task {record.task_id}"
         try:
             await retry_while_unavailable(partial(self._writer.store, record), STORE_SECONDS, storing)
@@ -327,7 +342,7 @@ class TaskHandler(Handler):
 
 
 def should_wait(task: Task, unavailable: Unavailable) -> bool:
-    """Return whether a task waits out an outage. What git and the sandbox lack may never come back."""
+    """Return whether a task waits out an outage. Failures of git and the sandbox may be permanent."""
     kind = kind_of(task.work)
     if kind.continues_round or unavailable.service in kind.waits_for:
         return True
@@ -357,7 +372,6 @@ def failure(
     refusal: Refusal | None = None,
     usage: Usage | None = None,
 ) -> ProposalPayload:
-    """Return the answer to a task that can't be done."""
     if kind_of(task.work).failure is Unmerged:
         assert task.merge is not None, "only a merge has a try that can fail"
         return Unmerged(merge=task.merge, reason=reason)

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError, Fenced
-from codeconvoy.workers.runtime.bus.limits import check_limits
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
     Consumer,
@@ -15,6 +14,7 @@ from codeconvoy.workers.runtime.bus.protocol import (
     Record,
     TopicPartition,
 )
+from codeconvoy.workers.runtime.bus.record_limits import check_limits
 from tests.support.fakes.broker import ConsumerGroup, MemoryBroker, no_answer
 
 YieldPoint = Callable[[str], Awaitable[None]]
@@ -122,7 +122,7 @@ class MemoryConsumer(Consumer):
         self._see_alive()
         # A partition that was taken away meanwhile may be assigned again: these offsets are older.
         if losses != self._losses or not self._joined or not offsets.keys() <= self._positions.keys():
-            raise Fenced("a partition was taken away from this consumer")
+            raise Fenced("a partition was revoked from this consumer")
         broker = self._process.broker
         broken = broker.breaks_after(self.client_id, 1)
         if broken != 0:

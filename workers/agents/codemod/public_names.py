@@ -1,8 +1,8 @@
 """The public names of a Python module, found without importing it.
 
-Nothing is imported or run. A name that is bound under a condition, or more than once, is there
-but no more is said of it: `PublicName.certain` is false. Branches that Python 3 never takes
-(`if sys.version_info < (3,):`) do not count, so that dropping them takes nothing away.
+A name that is bound conditionally, or more than once, is listed without details: `PublicName.certain` is
+false. Branches that Python 3 never takes (`if sys.version_info < (3,):`) are ignored, so that deleting them
+removes no public name.
 """
 
 import ast
@@ -59,13 +59,13 @@ class Surface:
 
     names: Mapping[str, PublicName]
     exported: tuple[str, ...] | None
-    """`__all__`, where it is one literal; else None."""
+    """The value of `__all__` if it is a single literal; else None."""
 
     def public(self, path: str) -> Mapping[str, PublicName]:
         """Return the names that others may use.
 
-        Imported names are the module's own affair, unless `__all__` says otherwise or the module
-        is a package's `__init__`, whose imports from the package are how it offers what is in it.
+        Imported names are private, unless `__all__` lists them or a package's `__init__` imports them from
+        that package.
         """
         exported = set(self.exported or ())
         return {
@@ -79,7 +79,7 @@ class Surface:
 
 
 def _offers(path: str, definition: PublicName) -> bool:
-    """True for all but imports; for those, where a package's `__init__` imports from the package."""
+    """Return whether a name is exported. An import is only if `__init__` takes it from its own package."""
     if definition.kind is not Kind.IMPORT:
         return True
     *folders, file = path.split("/")
@@ -88,7 +88,6 @@ def _offers(path: str, definition: PublicName) -> bool:
 
 
 def surface(tree: ast.Module) -> Surface:
-    """Return the public names of a module."""
     names = _definitions(tree.body, _Scope(tree))
     exported = names.get("__all__")
     listed: tuple[str, ...] | None = None
@@ -124,22 +123,22 @@ class _Scope:
                     values = [*args, *(keyword.value for keyword in keywords)]
                     self.touched.update(value.id for value in values if isinstance(value, ast.Name))
                 case ast.ImportFrom(names=imported):
-                    self.aliases.update((one.asname or one.name, one.name) for one in imported)
+                    self.aliases.update((alias.asname or alias.name, alias.name) for alias in imported)
 
 
 def _definitions(body: Sequence[ast.stmt], scope: _Scope) -> dict[str, PublicName]:
     """Return the names that a module or class binds, in the order of their first binding."""
-    found: dict[str, PublicName] = {}
+    definitions: dict[str, PublicName] = {}
     for name, statement, blocks in bindings(body):
         runs = [_runs(block) for block in blocks]
         if False in runs:
             continue
         if isinstance(statement, ast.Delete):
-            found.pop(name, None)
+            definitions.pop(name, None)
         elif definition := _describe(name, statement, scope):
-            once = all(runs) and name not in found and name not in scope.shared
-            found[name] = replace(definition, certain=once)
-    return found
+            once = all(runs) and name not in definitions and name not in scope.shared
+            definitions[name] = replace(definition, certain=once)
+    return definitions
 
 
 def _runs(block: Block) -> bool | None:
@@ -175,7 +174,7 @@ def _known(test: ast.expr) -> bool | None:
 def _compare(
     ours: tuple[int, ...], operator: ast.cmpop, than: tuple[object, ...], *, exact: bool
 ) -> bool | None:
-    """Our version against another, by major number alone where `exact`."""
+    """Compare our version with another; by the major number alone if `exact`."""
     if not all(isinstance(part, int) for part in than):
         return None
     mine = ours[:1] if exact else ours
@@ -264,7 +263,7 @@ def signature(arguments: ast.arguments) -> str | None:
     ]
     if arguments.kwarg:
         shown.append(f"**{arguments.kwarg.arg}")
-    mangled = any(one.lstrip("*").startswith("__") for one in shown)
+    mangled = any(parameter.lstrip("*").startswith("__") for parameter in shown)
     return None if mangled else f"({', '.join(shown)})"
 
 

@@ -1,7 +1,6 @@
 """Reviews a change by rules: names that it removed, imports and signatures that it broke.
 
-Not everything that a linter says is a reason to refuse: an import that became unused is untidy,
-not wrong, and is said without refusing.
+Not every lint finding justifies a rejection: an import that has become unused only gets a comment.
 """
 
 import ast
@@ -9,9 +8,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from codeconvoy.workers.agents.codemod.parsed_source import Unparsable, is_empty, is_python, parse
 from codeconvoy.workers.agents.codemod.public_names import Kind, PublicName, surface
 from codeconvoy.workers.agents.codemod.ruff_rules import RuffFinding, RuffRules, findings
-from codeconvoy.workers.agents.codemod.source import Unparsable, is_empty, is_python, parse
 
 _LINT = frozenset({"E9", "F"})
 _UNTIDY = frozenset({"F401", "F541", "F841", "F842"})
@@ -54,19 +53,19 @@ async def problems(
     new = parse(after)
     old = parse(before or b"")
     if isinstance(new, Unparsable):
-        # What never was Python of ours (Python 2, a template) is not broken by staying so.
+        # A file that did not parse before (Python 2, a template) is not broken by this change.
         broken = not isinstance(old, Unparsable)
         return (Regression("unparsable", f"does not parse: {new.reason}", new.line),) if broken else ()
-    found = await _new_findings(path, before or b"", after, target_version)
+    new_findings = await _new_findings(path, before or b"", after, target_version)
     if not isinstance(old, Unparsable):
         if is_empty(new) and not is_empty(old):
             return (Regression("emptied", "no statement of the file is left", 0),)
-        found = [*_lost(path, old, new), *found]
-    return tuple(found[:MAX_COMMENTS])
+        new_findings = [*_lost(path, old, new), *new_findings]
+    return tuple(new_findings[:MAX_COMMENTS])
 
 
 async def _new_findings(path: str, before: bytes, after: bytes, target_version: str) -> list[Regression]:
-    """Lint findings that the old text did not have as often."""
+    """Return the lint findings that the old text did not have as often."""
     # `{"a": 1, u"a": 2}` holds a key twice however it is spelled: ruff sees it without the prefix.
     plain = await RuffRules(frozenset({"UP025"}), target_version).rewrite(path, before)
     had = Counter(_same(finding) for finding in await findings(path, plain.content, _LINT, target_version))
@@ -86,14 +85,14 @@ def _same(finding: RuffFinding) -> tuple[str, str]:
 
 
 def _lost(path: str, old: ast.Module, new: ast.Module) -> Iterator[Regression]:
-    """Public names and signatures that are not there any more."""
+    """Find the public names and signatures that a change has removed."""
     was, now = surface(old), surface(new)
     public = was.public(path)
     yield from _lost_members("", public, now.names)
     if was.exported is not None and now.exported is not None:
         for name in was.exported:
-            gone = name in public and name not in now.names  # and said already
-            if name not in now.exported and not gone:
+            is_reported = name in public and name not in now.names  # as missing from __all__
+            if name not in now.exported and not is_reported:
                 yield Regression("lost", f"{name} is not in __all__ any more", 0)
 
 
@@ -112,7 +111,7 @@ def _lost_members(
 
 
 def _methods(definition: PublicName) -> Mapping[str, PublicName]:
-    """Return the public methods of a class; what its base classes give can't be seen here."""
+    """Return the public methods of a class, without inherited ones."""
     return {
         name: member
         for name, member in definition.members.items()

@@ -8,7 +8,7 @@ import msgspec
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.agents.codemod.source import Rewrite
+from codeconvoy.workers.agents.codemod.parsed_source import Rewrite
 from codeconvoy.workers.run_program import ProgramTimeout
 from codeconvoy.workers.run_ruff import CHECK_INPUT, RUFF_SECONDS, run_ruff_async
 
@@ -89,8 +89,12 @@ class RuffRules:
             AgentError: ruff could not be run on it.
         """
         select = rules or self.select
-        found = await findings(path, content, select, self.target_version)
-        done = Counter(one.rule for one in found if one.fix and one.fix.applicability == "safe")
+        violations = await findings(path, content, select, self.target_version)
+        done = Counter(
+            violation.rule
+            for violation in violations
+            if violation.fix and violation.fix.applicability == "safe"
+        )
         if not done:
             return Rewrite(content, {})
         return Rewrite(

@@ -1,13 +1,13 @@
 """A quick check whether a rule of `tidy` could apply to a file.
 
-libcst takes ten times as long as Python's own parser, and most files hold nothing to tidy. What is
-found here is more than the rules will change, never less.
+libcst takes ten times as long as Python's own parser, and most files need no tidying. The check may have
+false positives, but no false negatives.
 """
 
 import ast
 from collections.abc import Iterator, Sequence
 
-from codeconvoy.workers.agents.codemod.source import Unparsable, parse
+from codeconvoy.workers.agents.codemod.parsed_source import Unparsable, parse
 
 _OPERANDS = {
     ast.If: "test",

@@ -1,8 +1,8 @@
 """Continues a model's conversation from its own earlier answer.
 
-The conversation is made anew from the earlier proposal: the prompt as it was, and the answer as the blocks
-that give its edits. Neither has to be kept anywhere, every worker makes the same one, and it begins with what
-the provider was sent before, so that its prompt cache is used. Then comes what others have changed, as diffs.
+The conversation is rebuilt from the earlier proposal: the original prompt, and the answer as edit blocks. So
+it needs no storage, every worker builds the same one, and the provider's prompt cache covers its beginning.
+The changes of others follow as diffs.
 """
 
 from collections.abc import Iterator
@@ -77,13 +77,13 @@ def as_answer(former: EarlierWork, mark: str = "") -> str | None:
     `mark` is the id of the delimiters that were asked for. Without it, one is chosen if the texts need it.
     """
     bodies = []
-    for path, made in former.made.items():
+    for path, edited in former.made.items():
         base = former.shown[path]
-        wanted = (FileEdit(path, made.content),) if base.content != made.content else ()
+        wanted = (FileEdit(path, edited.content),) if base.content != edited.content else ()
         body = next(
             (
                 body
-                for body in _bodies(base, made, mark)
+                for body in _bodies(base, edited, mark)
                 if propose(body, {path: base.content}).files == wanted
             ),
             None,
@@ -94,16 +94,16 @@ def as_answer(former: EarlierWork, mark: str = "") -> str | None:
     return f"SUMMARY: {' '.join(former.summary.split()) or 'the edit'}\n{''.join(bodies)}"
 
 
-def _bodies(base: SeenFile, made: SeenFile, mark: str) -> Iterator[str]:
+def _bodies(base: SeenFile, edited: SeenFile, mark: str) -> Iterator[str]:
     """Yield the ways to write an edit as blocks, the shortest first."""
-    if base.content == made.content:
+    if base.content == edited.content:
         yield "NO CHANGES\n"
         return
-    if made.content is None:
+    if edited.content is None:
         yield f"{base.path}\n<<<<<<< DELETE\n>>>>>>> DELETE\n"
         return
     old = EMPTY if base.content is None else decode(base.content)
-    new = decode(made.content)
+    new = decode(edited.content)
     mark = mark or id_for(old.shown, new.shown)
     behind = f" {mark}" if mark else ""
     if old.lines:

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Self
+from urllib.parse import urlsplit
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.workers.git.forge.address import Address, ssh_destination
 from codeconvoy.workers.git.forge.protocol import RepositoryName
+from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.transfer import GitLogin, GitServer
-from codeconvoy.workers.git.transport import Transport
 from codeconvoy.workers.run_program import run_program
 from codeconvoy.workers.token_command import CACHE_SECONDS, RenewedToken, command_token
 
@@ -35,6 +35,41 @@ _TOKEN = re.compile(r"[!-~]+")
 
 HostName = Callable[[str], str]
 """Returns the host that ssh connects to for `[user@]host`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Address:
+    """The parts of a URL, or of `user@host:path`."""
+
+    scheme: str
+    host: str
+    port: int | None
+    path: str
+
+    @classmethod
+    def of(cls, url: str) -> Self:
+        """Split a URL. Raises `ValueError` if its host or its port is invalid."""
+        parts = urlsplit(url if "://" in url else "ssh://" + url.replace(":", "/", 1))
+        port = None if parts.port == {"https": 443, "http": 80}.get(parts.scheme) else parts.port
+        return cls(parts.scheme, parts.hostname or "", port, parts.path.strip("/"))
+
+    @property
+    def is_web(self) -> bool:
+        return self.scheme in ("http", "https")
+
+    @property
+    def authority(self) -> str:
+        """The host, and the port unless it is the default."""
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"{host}:{self.port}" if self.port else host
+
+
+def ssh_destination(url: str) -> str:
+    """Return the `[user@]host` that git gives to ssh; empty for another protocol. ssh's aliases have case."""
+    if "://" not in url:
+        return url.partition(":")[0]
+    parts = urlsplit(url)
+    return parts.netloc.removesuffix(f":{parts.port}") if "ssh" in parts.scheme else ""
 
 
 class ForgeKind(StrEnum):
@@ -60,7 +95,6 @@ class ForgeHost:
 
     @property
     def api(self) -> str:
-        """The base URL of the REST API."""
         if self.kind is not ForgeKind.GITHUB:
             return f"{self.url}/api/{'v1' if self.kind is ForgeKind.GITEA else 'v4'}"
         own = Address.of(self.url)
@@ -98,7 +132,7 @@ class ForgeHost:
 def find_host(
     url: str, environment: Mapping[str, str], host_name: HostName | None = None
 ) -> ForgeHost | None:
-    """Return the forge that a remote is on; None if its host is no known forge.
+    """Return the forge that a remote is on; None if its host is not a known forge.
 
     Args:
         url: the remote.
@@ -165,7 +199,7 @@ def _configured_hosts(environment: Mapping[str, str]) -> Iterator[ForgeHost]:
         yield host(ForgeKind.GITEA, gitea, ("GITEA_TOKEN",), environment.get("GITEA_INSTANCE_SSH_HOST", ""))
     if _token_source(environment, _GITLAB_TOKENS):  # without a token, the branch is only pushed
         gitlab = next(filter(None, (_setting(environment, name) for name in _GITLAB_HOSTS)), GITLAB)
-        ssh_host = environment.get("GITLAB_SSH_HOST") or "altssh.gitlab.com" * (gitlab == GITLAB)
+        ssh_host = environment.get("GITLAB_SSH_HOST") or ("altssh.gitlab.com" if gitlab == GITLAB else "")
         yield host(ForgeKind.GITLAB, gitlab.removesuffix("/api/v4"), _GITLAB_TOKENS, ssh_host)
     cloud_tokens: tuple[str, ...] = _CLOUD_TOKENS
     if (named := _setting(environment, "GH_HOST")) not in ("", GITHUB):
@@ -214,7 +248,7 @@ def _token_of_gh(host: str, environment: Mapping[str, str]) -> str:
     try:
         done = run_program([program, "auth", "token", f"--hostname={host}"], _GH_SECONDS, environment=own)
     except OSError as error:
-        reason = f"`gh auth token` has failed: {type(error.__cause__ or error).__name__}"
+        reason = f"`gh auth token` failed: {type(error.__cause__ or error).__name__}"
         raise BadInput("pull_request", reason, "Unlock its keyring, or set GH_TOKEN") from error
     return "" if done.status else done.stdout.decode(errors="replace").strip()
 
@@ -225,7 +259,9 @@ def _checked(host: ForgeHost) -> ForgeHost:
     except Unavailable as error:  # a job would wait for a command that may never work
         raise BadInput(host.token_source, error.reason, error.remedy) from error
     if not _TOKEN.fullmatch(token):  # the HTTP client's own error would quote it
-        raise BadInput(host.token_source, "the token holds spaces or other than ASCII", "Copy it again")
+        raise BadInput(
+            host.token_source, "the token contains spaces or non-ASCII characters", "Copy it again"
+        )
     return host
 
 

@@ -9,16 +9,16 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed, StoredResult
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.draft_rebase import (
+from codeconvoy.workers.isolation.checkouts.overlay import Overlay
+from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner
+from codeconvoy.workers.isolation.snapshots.draft_rebase import (
     Rebased,
     cherry_pick,
     rebase_draft,
     with_known_files,
 )
-from codeconvoy.workers.isolation.checkouts.overlay import Overlay
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import GitRunner
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
 
@@ -37,7 +37,6 @@ class Checkouts:
 
     @property
     def files(self) -> FileReader:
-        """The reader of the workspaces."""
         return self._files
 
     async def open(
@@ -178,4 +177,4 @@ def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
 def has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
     """Return whether the edits of a draft are among these changes."""
     # A conflict is resolved in the same round, or by a person in a later one.
-    return any(one.task_id == draft.task_id and one.round >= draft.round for one in changes)
+    return any(change.task_id == draft.task_id and change.round >= draft.round for change in changes)

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.isolation.sandbox.host_view import HostView
-from codeconvoy.workers.isolation.sandbox.launcher import plan as places
-from codeconvoy.workers.isolation.sandbox.launcher.plan import STAGE
+from codeconvoy.workers.isolation.sandbox.launcher import places
+from codeconvoy.workers.isolation.sandbox.launcher.places import STAGE
 from codeconvoy.workers.isolation.toolchains.programs import SYSTEM, matching
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE
@@ -51,13 +51,13 @@ def inside(directory: str, stage: str) -> str:
     return _INSIDE[directory] if stage == STAGE else f"{stage}/{directory}"
 
 
-def environment_of(stage: str, toolchains: Toolchains, given: Mapping[str, str]) -> dict[str, str]:
+def environment_of(stage: str, toolchains: Toolchains, variables: Mapping[str, str]) -> dict[str, str]:
     """Return the whole environment of a command. Of the worker's it has only what the toolchains pass on.
 
     Args:
         stage: `STAGE`, or without a sandbox the directory that replaces it.
         toolchains: the user's tools.
-        given: the variables of this command.
+        variables: the variables of this command.
     """
     home = inside(places.HOME, stage)
     return {
@@ -65,12 +65,12 @@ def environment_of(stage: str, toolchains: Toolchains, given: Mapping[str, str])
         "LANG": "C.UTF-8",
         "PYTHONDONTWRITEBYTECODE": "1",
         "UV_LINK_MODE": "copy",  # home and checkout are separate mounts
-        **({} if "HTTPS_PROXY" in given or stage != STAGE else _OFFLINE),
+        **({} if "HTTPS_PROXY" in variables or stage != STAGE else _OFFLINE),
         **(_NO_LEAK_CHECK if stage == STAGE else {}),
         **toolchains.environment(home),
         "HOME": home,
         "TMPDIR": inside(places.TEMPORARY, stage),
-        **given,
+        **variables,
     }
 
 
@@ -92,33 +92,33 @@ def bubblewrap_arguments(
     Args:
         program: the path of bubblewrap.
         view: what the command sees of the host.
-        filter_descriptor: of the filter of system calls.
+        filter_descriptor: the descriptor of the seccomp filter.
         start: the folder of the checkout that the command starts in.
         variables: set for the command alone. In bubblewrap's own environment, LD_PRELOAD would run outside.
         etc: the files and folders of the library that are also shown in /etc.
     """
     nobody = str(places.NOBODY)
     # The network is the sandbox's own already.
-    made = [program, "--unshare-all", "--share-net", "--unshare-user", "--die-with-parent", "--new-session"]
-    made += ["--cap-drop", "ALL", "--uid", nobody, "--gid", nobody, "--seccomp", str(filter_descriptor)]
-    made += ["--proc", "/proc", *_hidden_in_proc(), "--dev", "/dev"]
-    made += ["--bind", f"{STAGE}/{places.SHARED_MEMORY}", "/dev/shm", "--remount-ro", "/dev"]
+    argv = [program, "--unshare-all", "--share-net", "--unshare-user", "--die-with-parent", "--new-session"]
+    argv += ["--cap-drop", "ALL", "--uid", nobody, "--gid", nobody, "--seccomp", str(filter_descriptor)]
+    argv += ["--proc", "/proc", *_hidden_in_proc(), "--dev", "/dev"]
+    argv += ["--bind", f"{STAGE}/{places.SHARED_MEMORY}", "/dev/shm", "--remount-ro", "/dev"]
     for name in SYSTEM:
         if os.path.islink(name):
-            made += ["--symlink", os.readlink(name), name]
+            argv += ["--symlink", os.readlink(name), name]
         else:
-            made += ["--ro-bind-try", name, name]
+            argv += ["--ro-bind-try", name, name]
     for name in system_files():
-        made += ["--ro-bind-try", name, name]
+        argv += ["--ro-bind-try", name, name]
     for name in etc:
-        made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
-    made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]
+        argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
+    argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]
     for directory in (places.TEMPORARY, places.HOME, places.CHECKOUT):
-        made += ["--bind", f"{STAGE}/{directory}", _INSIDE[directory]]
-    made += _host_arguments(view)  # after /tmp, where its paths may be
+        argv += ["--bind", f"{STAGE}/{directory}", _INSIDE[directory]]
+    argv += _host_arguments(view)  # after /tmp, where its paths may be
     for name, value in (variables or {}).items():
-        made += ["--setenv", name, value]
-    return [*made, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
+        argv += ["--setenv", name, value]
+    return [*argv, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
 
 
 def _host_arguments(view: HostView) -> Iterator[str]:

@@ -32,7 +32,7 @@ class Forwarding:
     """The ways out of a sandbox. Close it before the sandbox."""
 
     def __init__(self, sandbox: Sandbox, vendors: Collection[str] = ()) -> None:
-        """Nothing is let through yet. `vendors` are the URLs of model servers that an agent calls itself."""
+        """`vendors` are the URLs of model servers that an agent calls directly."""
         self._vendors = tuple(map(WebOrigin.of, vendors))
         self._sandbox = sandbox
         self._servers: list[asyncio.Server] = []
@@ -66,7 +66,7 @@ class Forwarding:
             The variables by which programs find the way.
         """
         policy = self._sandbox.policy
-        if not self._sandbox.is_walled:  # programs have the worker's network
+        if not self._sandbox.is_isolated:  # programs have the worker's network
             return {}
         rules = DownloadRules(policy.toolchains.web, is_enabled=policy.agent_downloads)
         variables = await self._start_proxy(policy.refused, rules)
@@ -79,8 +79,8 @@ class Forwarding:
         proxy = WebProxy(web, certificates, refused, self.failures, downloads, self._vendors)
         port = await self._serve(proxy.serve, self._sandbox.listen(_PROXY_PORT))
         # Programs use no proxy for the loopback, so a mirror there gets the same port inside.
-        origins = (*(one.origin for one in web.mirrors), *self._vendors)
-        for origin in {one.port: one for one in origins if one.is_local}.values():
+        origins = (*(mirror.origin for mirror in web.mirrors), *self._vendors)
+        for origin in {candidate.port: candidate for candidate in origins if candidate.is_local}.values():
             is_decrypted = origin.scheme == "https" and proxy.reads_requests(origin)
             context = certificates.as_server(origin.host) if is_decrypted else None
             await self._serve(partial(proxy.serve_mirror, origin), self._sandbox.listen(origin.port), context)

@@ -29,9 +29,9 @@ from codeconvoy.workers.llm.provider import (
 from codeconvoy.workers.llm.providers.dialect import STREAM, WHOLE, explained, is_limit_too_high, refusals
 from codeconvoy.workers.llm.providers.finish_reasons import Finish, stop_for
 from codeconvoy.workers.llm.providers.http_errors import (
+    body_failure,
     drain,
     failure_of,
-    said_failure,
 )
 from codeconvoy.workers.llm.providers.transport import request_id_in, request_to, timeout_of
 
@@ -68,7 +68,7 @@ class ReplyReader(Protocol):
     partial: PartialReply
 
     def add(self, document: Document) -> bool:
-        """Take an event of a stream, or a whole reply; True: it was the last one."""
+        """Add an event of a stream, or a whole reply. Return True if it was the last one."""
         ...
 
 
@@ -99,14 +99,14 @@ class Server:
 
         Args:
             create: the SDK's method, `with_streaming_response`.
-            request: what is asked.
-            sent: the arguments of `create`, the same in the API's words.
+            request: the call to make.
+            sent: the arguments of `create`, which express the call in the API's terms.
             used: the features of the API that these need (see `dialect`).
-            reader: a new one.
+            reader: a new reader for the reply.
 
         Raises:
             CallFailed: there is no reply, or not a whole one. `refused` holds the features that the server
-                does not take.
+                does not support.
         """
         reader.partial = request.partial or reader.partial
         timeout = timeout_of(self.idle_seconds if STREAM in used else None)
@@ -126,12 +126,12 @@ class Server:
             raise met from (None if met is error.__cause__ else error)
 
     async def _read(self, request: Call, response: httpx2.Response, reader: ReplyReader) -> End:
-        """Read to the end of the reply. What comes, or is missing, after its finish reason doesn't matter."""
+        """Read to the end of the reply. Anything after its finish reason is ignored."""
         try:
             async for document, is_whole in documents(response.aiter_bytes()):
                 if (error := error_in(document)) is not None:
                     note_error(reader, document)
-                    raise said_failure(self.name, error, self.key)
+                    raise body_failure(self.name, error, self.key)
                 is_last = document is DONE or reader.add(document)
                 if is_whole:
                     if reader.partial == PartialReply():
@@ -145,16 +145,16 @@ class Server:
                 return End.CUT
             if isinstance(error, httpx2.TimeoutException) or not response.num_bytes_downloaded:
                 raise
-            reason = f"{self.name}: the connection was cut in the middle of the reply"
-            raise CallFailed(Failure.INTERRUPTED, reason) from error
+            cause = "the connection was cut in the middle of the reply"
+            raise CallFailed(Failure.INTERRUPTED, cause, server=self.name) from error
         return End.CUT
 
     def _no_answer(self, document: Document) -> CallFailed:
         """Return the failure of a document that holds something else; perhaps an error in a form of its
         own."""
         text = explained(document).replace(self.key or "[key]", "[key]")[:MAX_CAUSE_CHARS]
-        reason = f"{self.name}: the reply holds no answer{f': {text}' if text else '. Check base_url'}"
-        return CallFailed(Failure.GARBLED, reason)
+        cause = f"the reply holds no answer{f': {text}' if text else '. Check base_url'}"
+        return CallFailed(Failure.GARBLED, cause, server=self.name)
 
     def _reply(self, request: Call, reader: ReplyReader, end: End, headers: httpx2.Headers) -> Reply:
         partial = reader.partial
@@ -177,17 +177,19 @@ class Server:
         if end is End.CUT or (end is End.CLOSED and not {STREAM, WHOLE} & request.left_out):
             self._unnamed += end is End.CLOSED
             never = self._unnamed >= UNNAMED and not self._names_reasons
-            reason = f"{self.name}: the server ended the stream without a finish reason"
-            raise CallFailed(Failure.INTERRUPTED, reason, refused=frozenset((STREAM,) if never else ()))
+            cause = "the server ended the stream without a finish reason"
+            raise CallFailed(
+                Failure.INTERRUPTED, cause, server=self.name, refused=frozenset((STREAM,) if never else ())
+            )
         is_short = reply.usage.tokens_out < request.max_output_tokens
         return reply if is_short else replace(reply, stop=Stop.TRUNCATED)
 
 
 def error_in(document: object) -> object:
-    """Return the error that a document of a reply reports; None if it is none. Servers have several forms.
+    """Return the error that a document of a reply reports, in any server's format; None if it has none.
 
     Raises:
-        TypeError: it is no document of any API.
+        TypeError: the document matches no known API.
     """
     if not isinstance(document, dict):
         raise TypeError(f"a {type(document).__name__} instead of an object")
@@ -210,7 +212,7 @@ def note_refusals(failed: CallFailed, used: Collection[str]) -> None:
     if failed.failure not in _NOT_THE_REQUEST and failed.status != 403:
         failed.refused |= refusals(failed.body, used)
     if failed.failure is Failure.REJECTED and is_limit_too_high(failed.body):
-        failed.reason += ". Lower the role's option max_output_tokens"
+        failed.append(". Lower the role's option max_output_tokens")
 
 
 def server_name(provider: str, base_url: str, vendors: str) -> str:
@@ -218,8 +220,8 @@ def server_name(provider: str, base_url: str, vendors: str) -> str:
     return provider if base_url == vendors else f"{provider} ({host_of(base_url)})"
 
 
-def taken(request: Call, **fields: object) -> dict[str, Any]:
-    """Return the fields that have a value, and that the server takes."""
+def supported_fields(request: Call, **fields: object) -> dict[str, Any]:
+    """Return the fields that have a value, and that the server supports."""
     return {k: v for k, v in fields.items() if v is not None and k not in request.left_out}
 
 

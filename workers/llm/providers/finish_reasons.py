@@ -54,7 +54,7 @@ RESPONSES = _table(
 
 
 def later(table: Finish, before: str, reason: object) -> str:
-    """Return the finish reason that holds after another one: what is broken is not completed by a `stop`."""
+    """Combine two successive finish reasons. A later `stop` does not override a failure."""
     if not reason or (before and table.get(_plain(str(reason))) is Stop.FINISHED):
         return before
     return str(reason)
@@ -76,6 +76,6 @@ def stop_for(table: Finish, reason: str, server: str) -> Stop:
         return stop
     if known in table:
         why = f"the server broke off its reply, with the finish reason {name}"
-        raise CallFailed(Failure.INTERRUPTED, f"{server}: {why}")
+        raise CallFailed(Failure.INTERRUPTED, why, server=server)
     why = f"the reply ended with the unknown finish reason {name}, so it may be incomplete"
-    raise CallFailed(Failure.GARBLED, f"{server}: {why}")
+    raise CallFailed(Failure.GARBLED, why, server=server)

@@ -25,7 +25,7 @@ from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply, fingerprint
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 TTL_SECONDS = 3_600
 LEASE_SECONDS = 15.0
@@ -35,7 +35,7 @@ _RENEW = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 return redis.call('PEXPIRE', KEYS[1], ARGV[2])
 """
-_LET_GO = """
+_RELEASE = """
 if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('DEL', KEYS[1]) end
 """
 
@@ -47,20 +47,18 @@ class ReplyStore(Protocol):
         """Return the reply to a prompt, if it is kept."""
         ...
 
-    async def put(self, prompt: str, reply: Reply) -> None:
-        """Keep a reply."""
-        ...
+    async def put(self, prompt: str, reply: Reply) -> None: ...
 
     async def hold(self, prompt: str, holder: str) -> bool:
         """Take the lease on a prompt. Return False if it is already held."""
         ...
 
     async def renew(self, prompt: str, holder: str) -> None:
-        """Hold it for one more lease, if it is still held."""
+        """Renew the lease on a prompt, if it is still held."""
         ...
 
-    async def let_go(self, prompt: str, holder: str) -> None:
-        """Hold it no longer."""
+    async def release(self, prompt: str, holder: str) -> None:
+        """Release the lease on a prompt."""
         ...
 
 
@@ -69,36 +67,36 @@ class RedisReplies(ReplyStore):
 
     def __init__(self, redis: Redis, prefix: str, ttl_seconds: int = TTL_SECONDS) -> None:
         self._redis, self._prefix, self._ttl = redis, f"{prefix}:reply", ttl_seconds
-        self._renew, self._let_go = redis.register_script(_RENEW), redis.register_script(_LET_GO)
+        self._renew, self._release = redis.register_script(_RENEW), redis.register_script(_RELEASE)
 
     @override
     async def get(self, prompt: str) -> Reply | None:
-        with reached():
+        with unavailable_on_error():
             raw = cast("bytes | None", await self._redis.get(self._key(prompt)))
         return decoding.from_msgpack(zlib.decompress(raw), type=Reply) if raw else None
 
     @override
     async def put(self, prompt: str, reply: Reply) -> None:
         packed = zlib.compress(msgspec.msgpack.encode(reply), 1)  # events repeat themselves
-        with reached():
+        with unavailable_on_error():
             await self._redis.set(self._key(prompt), packed, ex=self._ttl)
 
     @override
     async def hold(self, prompt: str, holder: str) -> bool:
-        with reached():
+        with unavailable_on_error():
             return bool(
                 await self._redis.set(self._hold(prompt), holder, nx=True, px=int(1000 * LEASE_SECONDS))
             )
 
     @override
     async def renew(self, prompt: str, holder: str) -> None:
-        with reached():
+        with unavailable_on_error():
             await self._renew(keys=[self._hold(prompt)], args=[holder, int(1000 * LEASE_SECONDS)])
 
     @override
-    async def let_go(self, prompt: str, holder: str) -> None:
-        with reached():
-            await self._let_go(keys=[self._hold(prompt)], args=[holder])
+    async def release(self, prompt: str, holder: str) -> None:
+        with unavailable_on_error():
+            await self._release(keys=[self._hold(prompt)], args=[holder])
 
     def _key(self, prompt: str) -> str:
         return f"{{{self._prefix}:{prompt}}}"
@@ -108,7 +106,7 @@ class RedisReplies(ReplyStore):
 
 
 def _for_nothing(kept: Reply) -> Reply:
-    """Return a reply that was paid for when it was made."""
+    """Return a recorded reply as a free one: it was paid for when it was made."""
     return replace(kept, usage=msgspec.structs.replace(kept.usage, cost_usd=0.0), recorded=True)
 
 
@@ -164,16 +162,20 @@ class RecordedProvider(Provider):
                 # The previous holder may have stored its reply in between.
                 if (reply := await self._store.get(prompt)) is None:
                     return holder
-                await self._store.let_go(prompt, holder)
+                await self._store.release(prompt, holder)
             if reply is not None:
                 self._count(outcome)
             outcome = "wait"
             return reply
 
-        found: Reply | str | None = await poll(read, _LOOKS, request.deadline_seconds)
-        if found is not None:
-            return found
-        raise CallFailed(Failure.TIMEOUT, f"{self.name}: another worker asks the same, and has no reply yet")
+        result: Reply | str | None = await poll(read, _LOOKS, request.deadline_seconds)
+        if result is not None:
+            return result
+        raise CallFailed(
+            Failure.TIMEOUT,
+            "another worker has sent the same request, and has no reply yet",
+            server=self.name,
+        )
 
     @asynccontextmanager
     async def _held(self, prompt: str, holder: str) -> AsyncIterator[None]:
@@ -193,7 +195,7 @@ class RecordedProvider(Provider):
         finally:
             renewing.cancel()
             try:
-                await self._store.let_go(prompt, holder)
+                await self._store.release(prompt, holder)
             except Unavailable:
                 self._count("away")
 

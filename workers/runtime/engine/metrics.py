@@ -24,8 +24,8 @@ class Families:
         self.records = counter("records", "Records handled")
         self.dead_letters = counter("dead_letters", "Records that could not be handled")
         self.rebalances = counter("rebalances", "Assignments and revocations of partitions")
-        self.stopped = gauge("stopped_partitions", "Partitions that stand at a record that can't be read")
-        self.lag = gauge("lag_records", "Records of the topic behind the last one read")
+        self.stopped = gauge("stopped_partitions", "Partitions that are stopped at an unreadable record")
+        self.lag = gauge("lag_records", "Records of the topic that have not been read yet")
         self.commit_seconds = Histogram(
             "convoy_commit_seconds",
             "Seconds to write the outputs and states of a batch",
@@ -65,12 +65,10 @@ class EngineMetrics:
 
     @cached_property
     def commit_seconds(self) -> Histogram:
-        """The histogram of a fold engine's commit times."""
         return self._families.commit_seconds.labels(self._name)
 
     @cached_property
     def task_seconds(self) -> Histogram:
-        """The histogram of a pool engine's task times."""
         return self._families.task_seconds.labels(self._name)
 
     @cached_property
@@ -81,6 +79,5 @@ class EngineMetrics:
         return working, waiting, stuck
 
     def show_agents(self, working: int, waiting: int, stuck: int) -> None:
-        """Set the agents of a pool engine, by state."""
         for gauge, count in zip(self._agents, (working, waiting, stuck), strict=True):
             gauge.set(count)

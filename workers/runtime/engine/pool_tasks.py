@@ -8,13 +8,13 @@ from functools import partial
 from codeconvoy.schemas.errors import Refused, TooLarge, Unavailable, Undecodable
 from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.runtime.bus.limits import check_limits
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.record_limits import check_limits
 from codeconvoy.workers.runtime.bus.tracing import carried, context_in
 from codeconvoy.workers.runtime.engine.committer import Committer
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.crash_counts import Attempt, Attempts
-from codeconvoy.workers.runtime.engine.handler import AWAY, Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler, PoolLimits
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lane, Lanes
 from codeconvoy.workers.runtime.engine.starter import Starter
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
@@ -76,12 +76,12 @@ class PoolTasks:
                 delivery.outputs = await self._run_traced(delivery)
                 await self._note_end(delivery)
             await self._write(delivery, delivery.outputs)
-        except AWAY as away:
+        except OUTAGE_ERRORS as unavailable:
             await self._note_end(delivery)
-            self._try_later(lane, away)
+            self._try_later(lane, unavailable)
         except Undecodable as undecodable:
             dropped = self._stop_partition(delivery, undecodable)
-            await self._committer.strike_out([delivery.at])
+            await self._committer.forget_starts([delivery.at])
             await self.starter.take_back(dropped)
         finally:
             self._lanes.ended(lane, task)
@@ -105,7 +105,7 @@ class PoolTasks:
             check_limits(outputs, None)
         except Refused as refused:  # done again, it would be refused again, and might be paid for again
             return self._give_up(delivery, "refused", str(refused))
-        except AWAY:
+        except OUTAGE_ERRORS:
             raise
         except Undecodable as undecodable:
             if not undecodable.is_garbage:
@@ -118,17 +118,19 @@ class PoolTasks:
             if isinstance(error, asyncio.CancelledError) and _is_cancelled():
                 raise
             # A handler's bug must not hold its partition: the record is kept as a dead letter.
-            logger.exception("a task failed in an unforeseen way")
+            logger.exception("a task failed with an unexpected error")
             return self._give_up(delivery, "poison", f"{type(error).__name__}: {error}")
         return outputs
 
     async def _note_end(self, delivery: Delivery) -> None:
-        """Note that a suspect no longer runs alone, so that a later death is not held against it."""
+        """Note that a suspect no longer runs alone, so that a later crash is not blamed on it."""
         if delivery.attempt.is_suspect:
             try:
                 await self._attempts.note(delivery.at, delivery.attempt)
-            except Unavailable as away:
-                logger.warning("%s stays noted as begun alone: %s", delivery.at, away)
+            except Unavailable as unavailable:
+                logger.warning(
+                    "failed to record that task %s no longer runs alone: %s", delivery.at, unavailable
+                )
 
     async def _write(self, delivery: Delivery, outputs: Sequence[Outgoing]) -> None:
         """Write the outputs of a task, unless its partition was taken away and it has no lease."""
@@ -166,7 +168,7 @@ class PoolTasks:
             delay = min(delay, why.retry_within)
         delivery.retries += 1
         self._lanes.again(lane, asyncio.get_running_loop().time() + delay)
-        logger.warning("a task waits %.0f s: %s", delay, why)
+        logger.warning("retrying the task in %.0f s: %s", delay, why)
 
     def _stop_partition(self, delivery: Delivery, undecodable: Undecodable) -> Sequence[Delivery]:
         """Stop at a record that a later version may read. Return the deliveries behind it, which are dropped

@@ -10,7 +10,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.workers.runtime.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import Fields, StoredFields
 from codeconvoy.workers.runtime.store.reads import ReadFields
@@ -32,8 +32,8 @@ class StoredJobs(Jobs):
     @override
     async def jobs(self) -> Sequence[JobState]:
         names = await self.fields.scan(self.partitions, job_states.job_field(""))
-        found = [await self.job(job_states.key_of(name)) for name in names]
-        there = [job for job in found if job is not None]
+        states = [await self.job(job_states.key_of(name)) for name in names]
+        there = [job for job in states if job is not None]
         return sorted(there, key=lambda job: (job.submitted_at, job.job_id), reverse=True)
 
     @override

@@ -15,10 +15,10 @@ from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullReques
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.publish import branch_tip, move_branch
+from codeconvoy.workers.git.remote_access import read_transport
 from codeconvoy.workers.git.remotes import PullRequestTarget, find_target, without_login
 from codeconvoy.workers.git.source import Local, Source
 from codeconvoy.workers.git.transfer import GitServer
-from codeconvoy.workers.git.transport import read_transport
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
@@ -42,7 +42,7 @@ class PullRequestRemote:
     """The tips of that repository's branches."""
     base_tip: str
     forge: Forge | None
-    """None: the host is no known forge, so the branch is only pushed."""
+    """None if the host is not a known forge. The branch is then only pushed."""
     head: RepositoryName | None
 
     @property
@@ -110,9 +110,9 @@ class PullRequestRemote:
         if (link := link_of(view)).number and link.repository == self.repository:
             return await self.forge.pull_request(link.number)
         signature = await self.signature(view)
-        found = await self.forge.pull_requests_of(self.head, view.base.branch)
-        pending = (pull for pull in found if pull.state is PullRequestState.OPEN)
-        return next(pending, None) or next((pull for pull in found if signature in pull.body), None)
+        pulls = await self.forge.pull_requests_of(self.head, view.base.branch)
+        pending = (pull for pull in pulls if pull.state is PullRequestState.OPEN)
+        return next(pending, None) or next((pull for pull in pulls if signature in pull.body), None)
 
     async def why_over(self, view: WorkspaceView) -> str:
         """Return why a workspace can take no more work; empty if it can."""
@@ -190,7 +190,9 @@ async def open_remote(
         host = await asyncio.to_thread(host.with_alias, target.head_url, host_name)
     head = host.name_of(target.head_url) if host else None
     if host is not None and head is None:
-        raise BadInput("pull_request.fork", f"it is no repository on {host.url}", "Name a fork on that forge")
+        raise BadInput(
+            "pull_request.fork", f"it is not a repository on {host.url}", "Name a fork on that forge"
+        )
     upstream, server = (
         host.git_server(url, transport) if host else GitServer(url, transport)
         for url in (target.base_url, target.head_url)

@@ -20,8 +20,8 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.roles.registry import load_roles
-from tests.support.git_repos import commit, git, repository
-from tests.support.memory_fleet import MemoryFleet, replacing
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 ROLES = load_roles()
 EDITS = "pipeline: {generate: [isort, tidy], review: [], test: []}\n"
@@ -122,7 +122,7 @@ def test_a_branch_that_can_t_be_written_is_refused(place: Path) -> None:
     for branch, tree in (("main", "repo"), ("side", "linked")):
         assert refusal(place, branch).reason == f"{branch!r} is checked out in {place / tree}"
     git(place / "repo", "branch", "convoy")
-    assert "'convoy' is there" in refusal(place, "").reason
+    assert "'convoy' exists" in refusal(place, "").reason
 
 
 def test_a_branch_that_can_take_the_result_is_no_problem(place: Path) -> None:

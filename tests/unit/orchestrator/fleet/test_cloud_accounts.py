@@ -11,8 +11,8 @@ import trustme
 
 from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.agents.coding import codex_accounts
-from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.coding.programs import codex_accounts
+from codeconvoy.workers.coding.programs.program import model_of
 from codeconvoy.workers.llm.clouds import credentials
 from codeconvoy.workers.llm.prices import budget_price
 from codeconvoy.workers.llm.provider import CallFailed, Failure
@@ -21,10 +21,10 @@ from codeconvoy.workers.llm.usage import Tokens
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.roles.factory import agent_access, check_declared
 from codeconvoy.workers.roles.start_check import check_models
-from tests.support.accounts import called, reached
-from tests.support.cloud_server import CloudServer
-from tests.support.llm_server import ModelServer, midway, status
-from tests.support.scripted_provider import request
+from tests.support.models.accounts import called, reached
+from tests.support.models.cloud_server import CloudServer
+from tests.support.models.llm_server import ModelServer, midway, status
+from tests.support.models.scripted_provider import request
 
 MODEL_ROLE = 'provider = "anthropic"\nmodel = "m"\n'
 ARN = "arn:aws:bedrock:eu-west-1:1:application-inference-profile/shop"
@@ -164,7 +164,7 @@ def test_an_agent_changes_neither_guardrail_nor_tier_nor_path(configure):
     )
     own = {"X-Amzn-Bedrock-GuardrailVersion": "DRAFT", "X-Amzn-Bedrock-Service-Tier": "priority"}
     assert [v for k, v in sent(configured, headers=own).headers.items() if k.startswith("x-amzn")] == ["1"]
-    with pytest.raises(CallFailed, match="no id of a model"):
+    with pytest.raises(CallFailed, match="not a model id"):
         sent(configured, "m/../../guardrails")
 
 

@@ -1,11 +1,11 @@
 """A job shows when and why `prepare` runs."""
 
-from codeconvoy.orchestrator.ui.cli.terminal.events import notices
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import notices
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.job.prepare_runs import KEPT_RUNS
 from codeconvoy.schemas.job_facts import TaskDelayed
 from codeconvoy.schemas.job_spec import TaskSpec
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 def test_each_run_is_shown_once_and_is_no_trouble():

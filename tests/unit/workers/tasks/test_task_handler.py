@@ -3,17 +3,17 @@
 import asyncio
 import errno
 from collections.abc import Callable, Sequence
-from typing import cast
 
 import msgspec
 import pytest
 
 from codeconvoy.schemas.answers import AnswerKind, Refusal
-from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
+    CheckStillFails,
     Exhausted,
+    FilesNotMerged,
     OverBudget,
     Refused,
     TooLarge,
@@ -31,16 +31,17 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
 )
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.tasks import CheckWork, EditWork, MergeWork, PublishWork, Task, Work
 from codeconvoy.workers.llm.provider import CallFailed, Failure
-from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
-from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES, TaskHandler
-from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
-from tests.support.scripted_provider import clock, virtually
-from tests.support.task_world import JsonCodec, a_task
-from tests.support.workspaces import ProposalLog, edit, proposed, record
+from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES
+from tests.support.fakes.workspaces import JOBS, PROPOSALS, RESULTS
+from tests.support.models.scripted_provider import clock, virtually
+from tests.support.samples.workspaces import edit, proposed, record
+from tests.support.worlds.task_world import TaskWorld, a_task, task_record
 
 FIRST = MergeTry(strategy=Strategy.THREE_WAY, number=1)
 
@@ -68,16 +69,14 @@ class Crash(BaseException):
     """The process ends here."""
 
 
-class World:
-    """One worker on a workspace with the file `a`."""
+class CrashingWorker(TaskWorld):
+    """One worker, which can crash before or after it writes to a topic."""
 
     def __init__(self, agent: Agent) -> None:
-        self.log, self.agent = MemoryWorkspaces(), agent
-        for one in ProposalLog({"a": b"1", "b": b"1"}).records:
-            self.log.add(one)
-        self.crash_at = ""
-        writer = ProposalWriter(self.log, self, self.encode, PROPOSALS, RESULTS, JOBS, "r/1", lambda: 0)
-        self.handler = TaskHandler(agent, cast(Codec, JsonCodec()), self.log, self.log, writer)
+        super().__init__({"a": b"1", "b": b"1"})
+        self.agent, self.crash_at = agent, ""
+        self.writer = ProposalWriter(self.log, self, self.encode, PROPOSALS, RESULTS, JOBS, "r/1", lambda: 0)
+        self.worker = self.handler(agent)
 
     def encode(self, value: ProposalRecord | StoredResult | JobFact) -> bytes:
         return msgspec.json.encode(value)
@@ -94,18 +93,14 @@ class World:
 
     async def do(self, task: Task) -> Sequence[Outgoing]:
         """Handle a task, and write what comes of it, as the pool engine does."""
-        outputs = await self.handler.handle(_record(task))
+        outputs = await self.worker.handle(task_record(task))
         await self.write(outputs)
         return outputs
 
 
-def _record(task: Task) -> Record:
-    return Record("tasks.r", 0, 0, f"{NAME}:{task.path}", msgspec.json.encode(task))
-
-
 def test_a_task_is_answered() -> None:
     async def run() -> None:
-        world = World(Agent())
+        world = CrashingWorker(Agent())
         await world.do(a_task(EditWork()))
         answer = world.log.workspace.round("t").answer
         assert answer is not None
@@ -122,7 +117,7 @@ def test_a_task_is_answered() -> None:
 def test_a_task_that_comes_again_is_paid_for_once_and_lands_once(crash_at: str, calls: int) -> None:
     async def run() -> None:
         agent = Agent()
-        world = World(agent)
+        world = CrashingWorker(agent)
         world.crash_at = crash_at
         with pytest.raises(Crash):
             await world.do(a_task(EditWork()))
@@ -138,7 +133,7 @@ def test_a_task_that_comes_again_is_paid_for_once_and_lands_once(crash_at: str, 
 
 def test_a_result_that_can_not_be_stored_lands_all_the_same() -> None:
     async def run() -> None:
-        world = World(Agent())
+        world = CrashingWorker(Agent())
         write = world.log.write
 
         async def refuse(outputs: Sequence[Outgoing]) -> None:
@@ -157,7 +152,7 @@ def test_a_task_that_is_cancelled_after_an_outage_stores_its_result() -> None:
     """Its partition has moved to another worker, which finds the result."""
 
     async def run() -> None:
-        world = World(Agent())
+        world = CrashingWorker(Agent())
         has_failed, write = asyncio.Event(), world.log.write
 
         async def fail_once(outputs: Sequence[Outgoing]) -> None:
@@ -180,7 +175,7 @@ def test_a_task_that_is_cancelled_after_an_outage_stores_its_result() -> None:
 
 def test_a_task_that_is_cancelled_while_its_result_is_written_ends_after_that() -> None:
     async def run() -> None:
-        world = World(Agent())
+        world = CrashingWorker(Agent())
         is_written, is_writing = asyncio.Event(), asyncio.Event()
         write = world.log.write
 
@@ -207,7 +202,7 @@ def test_a_task_that_is_cancelled_while_its_result_is_written_ends_after_that() 
 def test_a_last_call_proposes_what_is_stored_and_runs_no_agent() -> None:
     async def run() -> None:
         agent = Agent()
-        world = World(agent)
+        world = CrashingWorker(agent)
         assert await world.do(a_task(EditWork(), is_last_call=True)) == ()
         assert agent.calls == 0
         world.crash_at = "after results"
@@ -234,7 +229,7 @@ def test_a_running_task_is_cancelled_once_nobody_waits_for_it(ends: ProposalReco
     async def run() -> None:
         agent = Agent()
         agent.is_held = True
-        world = World(agent)
+        world = CrashingWorker(agent)
         running = asyncio.create_task(world.do(a_task(EditWork())))
         await agent.begun.wait()
         world.log.add(ends)
@@ -249,7 +244,7 @@ def test_a_running_task_is_cancelled_once_nobody_waits_for_it(ends: ProposalReco
 def test_a_job_is_checked_after_its_end() -> None:
     async def run() -> None:
         agent = Agent()
-        world = World(agent)
+        world = CrashingWorker(agent)
         world.log.add(record(Close(number=1), task="", round_=0))
         await world.do(a_task(CheckWork(command="true")))
         assert agent.calls == 1
@@ -262,7 +257,7 @@ def test_a_repeated_publishing_task_blocks_no_slot() -> None:
 
     async def run() -> None:
         published = Published(branch="b", commit="c", base_commit="c", commits=1, change=0)
-        world = World(Agent(lambda task: proposed(snapshot=0, result=published)))
+        world = CrashingWorker(Agent(lambda task: proposed(snapshot=0, result=published)))
         world.log.add(record(Close(number=1), task="", round_=0))
         began = clock()
         for _ in range(3):
@@ -297,7 +292,7 @@ def _raises(error: Exception) -> Callable[[Task], ProposalPayload]:
 )
 def test_a_task_that_fails_ends_its_round_with_the_reason(error: Exception, void: Void) -> None:
     async def run() -> None:
-        world = World(Agent(_raises(error)))
+        world = CrashingWorker(Agent(_raises(error)))
         await world.do(a_task(EditWork()))
         assert world.log.records[-1].payload == void
 
@@ -311,7 +306,7 @@ def test_a_task_waits_while_the_fleet_is_away_and_its_job_is_told_why_once() -> 
         def does(task: Task) -> ProposalPayload:
             raise Unavailable("openai", f"open for {next(seconds)} s more", "Wait")
 
-        world = World(Agent(does))
+        world = CrashingWorker(Agent(does))
         for tries in range(1, 6):
             with pytest.raises(Unavailable):
                 await world.do(a_task(EditWork()))
@@ -324,7 +319,7 @@ def test_a_task_waits_while_the_fleet_is_away_and_its_job_is_told_why_once() -> 
 
 def test_a_task_waits_if_its_job_can_not_be_told_why() -> None:
     async def run() -> None:
-        world = World(Agent(_raises(Unavailable("Redis", "away", "Start it"))))
+        world = CrashingWorker(Agent(_raises(Unavailable("Redis", "away", "Start it"))))
 
         async def write(outputs: Sequence[Outgoing]) -> None:
             raise Unavailable("Kafka", "away", "Start it")
@@ -355,15 +350,33 @@ MERGE = MergeWork(proposal=2, merge=FIRST, files=("a",))
 def test_an_outage_uses_up_no_strategy_and_no_round_of_publishing(work: Work, error: Exception) -> None:
     async def run() -> None:
         world = _in_conflict(Agent(_raises(error)))
+        records = list(world.log.records)
         for _ in range(DELAYED_TRIES):
             with pytest.raises(Unavailable):
                 await world.do(a_task(work))
-        assert len(world.log.records) == 3
+        assert world.log.records == records
         (fact,) = world.log.facts
         assert isinstance(fact.payload, TaskDelayed)
         assert fact.payload.merge == (work == MERGE)
 
     asyncio.run(run())
+
+
+def test_a_failed_merge_names_its_files() -> None:
+    world = _in_conflict(Agent(_raises(FilesNotMerged(("a", "x"), ("a", "y")))))
+    asyncio.run(world.do(_merge()))
+    assert world.log.records[-1].payload == Unmerged(merge=FIRST, reason="a: x; a: y", paths=("a",))
+
+
+def test_a_failed_check_names_its_tests_without_secrets() -> None:
+    test = "test_a[ghp_aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dE3fG5]"
+    world = World(Agent(_raises(CheckStillFails("why", f"{test} failed", [test, "b", "c", "d"]))))
+    asyncio.run(world.do(a_task(EditWork())))
+    void = world.log.records[-1].payload
+    assert void.check_cause.startswith("test_a[") and "aB3dE5" not in repr(void)
+    assert void.failed_tests == FailedTests(
+        names=(void.check_cause.removesuffix(" failed"), "b", "c"), count=4
+    )
 
 
 def test_a_merge_that_takes_all_its_time_makes_room_for_the_next_strategy() -> None:
@@ -381,7 +394,7 @@ def test_a_task_that_is_not_done_in_time_fails() -> None:
     async def run() -> None:
         agent = Agent()
         agent.is_held = True
-        world = World(agent)
+        world = CrashingWorker(agent)
         await world.do(a_task(EditWork(), deadline_seconds=0))
         payload = world.log.records[-1].payload
         assert isinstance(payload, Void)
@@ -391,7 +404,7 @@ def test_a_task_that_is_not_done_in_time_fails() -> None:
 
 
 def test_a_result_that_no_record_can_hold_ends_the_round() -> None:
-    class Small(World):
+    class Small(CrashingWorker):
         def encode(self, value: ProposalRecord | StoredResult | JobFact) -> bytes:
             if isinstance(value, ProposalRecord) and isinstance(value.payload, Proposed):
                 raise TooLarge("it has 9 MB")
@@ -407,7 +420,7 @@ def test_a_result_that_no_record_can_hold_ends_the_round() -> None:
 
 def test_secrets_stay_out_of_the_log() -> None:
     async def run() -> None:
-        world = World(Agent(_raises(AgentError("password=hunter2hunter2xx"))))
+        world = CrashingWorker(Agent(_raises(AgentError("password=hunter2hunter2xx"))))
         await world.do(a_task(EditWork()))
         assert "hunter2" not in str(world.log.records[-1].payload)
 
@@ -417,9 +430,9 @@ def test_secrets_stay_out_of_the_log() -> None:
 # Merges -----------------------------------------------------------------------------------------------
 
 
-def _in_conflict(agent: Agent) -> World:
+def _in_conflict(agent: Agent) -> CrashingWorker:
     """A workspace where the task `t` edits `a`, which another task has changed."""
-    world = World(agent)
+    world = CrashingWorker(agent)
     world.log.add(record(proposed(edit("a", b"1", b"2")), task="other"))
     proposal = proposed(edit("a", b"1", b"3"), strategies=(Strategy.THREE_WAY, Strategy.SEMANTIC))
     assert world.log.add(record(proposal)).conflict is not None
@@ -451,7 +464,7 @@ def test_a_merge_that_fails_or_kills_its_worker_makes_room_for_the_next_strategy
         conflict = world.log.workspace.round("t").conflict
         assert conflict is not None
         assert conflict.merge.strategy is Strategy.SEMANTIC
-        (output,) = world.handler.gave_up(_record(_merge(conflict.merge)), "its process died")
+        (output,) = world.worker.gave_up(task_record(_merge(conflict.merge)), "its process died")
         await world.write([output])
         answer = world.log.workspace.round("t").answer
         assert answer is not None

@@ -25,7 +25,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.model.repo_map.outline import Outline, Outliner
 from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, make, nearest
 from codeconvoy.workers.runtime.projection.protocol import Jobs, SeenFile, Workspaces
-from codeconvoy.workers.runtime.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 MAX_FILES = 2_000
 """Files of a workspace that are looked at for a map, those nearest to the task's first."""
@@ -47,9 +47,7 @@ class MapStore(Protocol):
         """Return the map that this round of a task was shown."""
         ...
 
-    async def put(self, task: Task, whole: RepoMap) -> None:
-        """Keep it."""
-        ...
+    async def put(self, task: Task, whole: RepoMap) -> None: ...
 
 
 class RedisMaps(MapStore):
@@ -60,14 +58,14 @@ class RedisMaps(MapStore):
 
     @override
     async def get(self, task: Task, tokens: int) -> RepoMap | None:
-        with reached():
+        with unavailable_on_error():
             raw = cast("bytes | None", await self._redis.get(self._key(task, tokens)))
         return _MAPS.decode(zlib.decompress(raw)) if raw else None
 
     @override
     async def put(self, task: Task, whole: RepoMap) -> None:
         raw = zlib.compress(msgspec.msgpack.encode(whole), 1)
-        with reached():
+        with unavailable_on_error():
             await self._redis.set(self._key(task, whole.tokens), raw, ex=self._ttl)
 
     def _key(self, task: Task, tokens: int) -> str:
@@ -87,7 +85,7 @@ class Mapper:
         """Return the map for a task. `own` lists the further files that the task names.
 
         Raises:
-            Unavailable: the projection is too far behind, or away.
+            Unavailable: the projection is unavailable or too far behind.
         """
         kept = await self._store.get(task, self._tokens)
         if kept is not None:
@@ -116,22 +114,24 @@ class Mapper:
 
     async def _outlines(self, workspace: str, files: Sequence[SeenFile]) -> Mapping[str, Outline]:
         """Return the outline of each file. It is empty for files that are not Python."""
-        found: dict[str, Outline] = {file.path: Outline() for file in sorted(files, key=lambda one: one.path)}
+        by_path: dict[str, Outline] = {
+            file.path: Outline() for file in sorted(files, key=lambda file: file.path)
+        }
         wanted: list[SeenFile] = []
         for file in files:
             if file.entry is None or not file.path.endswith(SUFFIXES):
                 continue
             if (known := self._known.get(file.entry.blob)) is not None:
-                found[file.path] = known
+                by_path[file.path] = known
             else:
                 wanted.append(file)
         for start in range(0, len(wanted), AT_ONCE):
             read = await self._workspaces.contents(workspace, wanted[start : start + AT_ONCE])
-            found |= await asyncio.to_thread(self._look_into, read)
-        return found
+            by_path |= await asyncio.to_thread(self._look_into, read)
+        return by_path
 
     def _look_into(self, files: Sequence[SeenFile]) -> Mapping[str, Outline]:
-        """Outlines of contents. What is only in git is on the map by its path alone."""
+        """Return the outlines of some files. A file whose content is only in git is mapped by its path."""
         outlines: dict[str, Outline] = {}
         for file in files:
             if file.entry is not None and file.content is not None:

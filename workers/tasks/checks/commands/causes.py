@@ -35,14 +35,13 @@ def find_cause(output: str) -> str:
     if tests := find_failed_tests(output):
         return describe_failed(tests)
     lines = _unmarked_lines(output)
-    errors = (found.string for found in _matches(_ERRORS, lines))
+    errors = (match.string for match in _matches(_ERRORS, lines))
     others = (line for line in reversed(lines) if not _SUMMARY.match(line))
     return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else ""))
 
 
 def find_failed_tests(output: str) -> list[str]:
-    """Return the tests that an output reports as failed."""
-    return list(dict.fromkeys(found[1] for found in _matches(_FAILED_TESTS, _unmarked_lines(output))))
+    return list(dict.fromkeys(match[1] for match in _matches(_FAILED_TESTS, _unmarked_lines(output))))
 
 
 def has_source_error(output: str) -> bool:
@@ -51,7 +50,6 @@ def has_source_error(output: str) -> bool:
 
 
 def describe_failed(tests: Sequence[str]) -> str:
-    """Name the first of some failed tests."""
     names = [shorten(test, MAX_CAUSE_CHARS // 2) for test in tests[:NAMED_TESTS]]
     shown = max(count for count in range(1, NAMED_TESTS + 1) if len("".join(names[:count])) <= 200)
     return f"{first_names([*names, *tests[NAMED_TESTS:]], shown)} failed"
@@ -75,4 +73,4 @@ def _unmarked_lines(output: str) -> list[str]:
 
 def _matches(patterns: Sequence[str], lines: Sequence[str]) -> Iterator[re.Match[str]]:
     compiled = [re.compile(pattern) for pattern in patterns]
-    return (found for line in lines for pattern in compiled if (found := pattern.match(line)))
+    return (match for line in lines for pattern in compiled if (match := pattern.match(line)))

@@ -21,8 +21,8 @@ import msgspec
 import pygit2
 
 from codeconvoy.schemas import decoding
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest, history_of
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.prepared.inputs import digest, history_of
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
 VALID_SECONDS = 3600
@@ -72,7 +72,7 @@ class CommandPasses:
         stored = _read(self._path, StoredPass)
         if stored is None or self._earlier_failure() is not None:
             return None
-        # An earlier job's pass says nothing about today's date or package index.
+        # Since an earlier job's pass, the date or the package index may have changed.
         is_fresh = stored.outcome.is_fresh and bool(self.job_id) and stored.job_id == self.job_id
         if not (is_fresh if prepared is None else stored.prepared == prepared):
             return None

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.admin.migration.old_records import (
     OldPatch,
     OldPayload,
 )
-from codeconvoy.orchestrator.admin.migration.plan import MigrationPlan
+from codeconvoy.orchestrator.admin.migration.record_plan import MigrationPlan
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
@@ -24,8 +24,8 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.git.source import open_source
 from tests.record.released_fleet import TEXT
 from tests.record.scenario_format_0 import COMMIT
-from tests.support.git_repos import commit
-from tests.support.recordings import Recording
+from tests.support.processes.recordings import Recording
+from tests.support.samples.git_repos import commit
 
 RECORDING = Recording(COMMIT)
 RECORDS = RECORDING.stored().records

@@ -1,6 +1,6 @@
 """A campaign in the terminal."""
 
-from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.goals import goals_of
@@ -9,7 +9,7 @@ from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.problems import Problem
-from tests.support.campaign_world import CampaignWorld, problems_in
+from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 
 
 def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():

@@ -13,9 +13,9 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
-from tests.support.forge_stub import Failure, Reply
-from tests.support.github_description import descriptions
-from tests.support.github_stub import REPO, github_stub
+from tests.support.servers.forge_stub import Failure, Reply
+from tests.support.servers.github_description import descriptions
+from tests.support.servers.github_stub import REPO, github_stub
 
 pytestmark = pytest.mark.node
 SHOP, FORK, TIP = RepositoryName("acme", "shop"), RepositoryName("bot", "shop"), "1" * 40
@@ -96,7 +96,7 @@ def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
     ask(stub, lambda forge: forge.set_body(pull, "New"))
     now = ask(stub, lambda forge: forge.pull_request(pull.number))
     assert (now.is_draft, now.body) == (False, "New")
-    with pytest.raises(BadInput, match="is no fork"):
+    with pytest.raises(BadInput, match="is not a fork"):
         ask(stub, lambda forge: forge.check_head(RepositoryName("other", "shop")))
 
 
@@ -313,7 +313,7 @@ def test_failed_jobs_of_one_name_share_a_message(stub):
 @pytest.mark.parametrize(
     ("refused", "left", "named"),
     [
-        (["/check-runs"], "review line conversation status tests", "other apps"),
+        (["/check-runs"], "review line conversation status tests", "apps other"),
         (["/check-runs", "/actions/"], "review line conversation status", "jobs of GitHub Actions"),
         (["/status$"], "review line conversation tests", "commit statuses"),
         (["/issues/1/comments"], "review line status tests", "conversation"),
@@ -388,7 +388,7 @@ def test_a_failed_query_is_not_taken_for_a_missing_right(stub):
     stub.failures = [Failure("/graphql", Reply(200, {"data": None, "errors": [one]})) for one in errors]
     with pytest.raises(Unavailable, match="Something went wrong"):
         feedback(stub, pull)
-    with pytest.raises(BadInput, match="GitHub has refused"):
+    with pytest.raises(BadInput, match="GitHub refused the request"):
         feedback(stub, pull)
     assert "may not read" in feedback(stub, pull).skipped[0]
 

@@ -1,0 +1,95 @@
+"""Stores in Redis what coding agents are doing, and on which snapshot each has begun."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+import msgspec
+from redis.asyncio import Redis
+from redis.exceptions import RedisError
+
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+
+KEEP_SECONDS = 60
+POLL_SECONDS = 0.2
+KEEP_BEGUN_SECONDS = 86_400
+"""Longer than replies of models are recorded."""
+
+
+class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
+    """The current activity of a task's agent."""
+
+    step: str = ""
+    files: tuple[str, ...] = ()
+    """The files that the agent has edited so far."""
+    cost_usd: float = 0.0
+    tokens: int = 0
+    waiting: str = ""
+    """Why it waits for its model; empty if it does not."""
+    repeats: int = 0
+    """How often it has repeated the same tool calls, if it is in a loop."""
+
+
+class Begun(NamedTuple):
+    """Where a round of a task has begun."""
+
+    snapshot: int
+    """The last change that its agent found."""
+    is_again: bool = False
+    """Another worker started the round and did not finish it."""
+
+
+_ACTIVITIES = msgspec.msgpack.Decoder(decoding.analysed(Activity))
+
+
+class RedisActivities:
+    """Writes and reads what agents do, by task."""
+
+    def __init__(self, redis: Redis, prefix: str, redact: Redact = PATTERN_REDACTOR) -> None:
+        self._redis, self._prefix, self._redact = redis, prefix, redact
+
+    async def write(self, task_id: str, activity: Activity) -> None:
+        """Store the activity of a task's agent. If Redis is unavailable, the update is dropped."""
+        activity = msgspec.structs.replace(activity, step=self._redact(activity.step))
+        try:
+            await self._redis.set(self._key(task_id), msgspec.msgpack.encode(activity), ex=KEEP_SECONDS)
+        except (RedisError, OSError):
+            return
+
+    async def clear(self, task_id: str) -> None:
+        """Note that the agent of a task has ended. If Redis is unavailable, the entry expires instead."""
+        with suppress(RedisError, OSError):
+            await self._redis.delete(self._key(task_id))
+
+    async def wait_until_ended(self, task_ids: Sequence[str], seconds: float = KEEP_SECONDS) -> None:
+        """Wait while agents work on these tasks; by default until the entries of a killed worker expire."""
+        with suppress(RedisError, OSError):  # this includes the timeout
+            async with asyncio.timeout(seconds):
+                while await self.read(task_ids):  # noqa: ASYNC110
+                    await asyncio.sleep(POLL_SECONDS)
+
+    async def read(self, task_ids: Sequence[str]) -> Mapping[str, Activity]:
+        """Return the activities of those tasks whose agents are running."""
+        raws = await self._redis.mget([self._key(task_id) for task_id in task_ids]) if task_ids else []
+        stored = zip(task_ids, raws, strict=True)
+        return {task_id: _ACTIVITIES.decode(raw) for task_id, raw in stored if isinstance(raw, bytes)}
+
+    async def begin(self, task: Task, newest: int) -> Begun:
+        """Return the start of a task's round: the newest snapshot, unless the round was started before.
+
+        After a crash an agent gets recorded replies as long as it finds the same files. If Redis is
+        unavailable there are no such replies either.
+        """
+        key = f"{self._prefix}:begun:{task.task_id}:{task.round}"
+        try:
+            if await self._redis.set(key, newest, nx=True, ex=KEEP_BEGUN_SECONDS):
+                return Begun(newest)
+            return Begun(int(await self._redis.get(key) or newest), is_again=True)
+        except (RedisError, OSError):
+            return Begun(newest)
+
+    def _key(self, task_id: str) -> str:
+        return f"{self._prefix}:activity:{task_id}"

@@ -1,0 +1,57 @@
+"""Retries the requests of one agent while no call can be made, and keeps the cause for its user to see."""
+
+import time
+from collections.abc import Awaitable, Callable
+
+from codeconvoy.schemas.errors import Paused, Unavailable
+from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply
+from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
+from codeconvoy.workers.llm.safeguards.rate_limit import LineTooLong
+from codeconvoy.workers.llm.safeguards.retry import retrying
+
+WAIT_SECONDS = 240.0
+"""Maximum time that a request waits until a call can be made. After that, its agent retries."""
+SILENT_SECONDS = 30.0
+"""Time after which a silent server is reported as the cause of a wait."""
+_PAUSES = (0.2, 5.0)
+
+Report = Callable[[str], Awaitable[None]]
+
+
+class Waits:
+    """The requests of one agent that have no whole reply yet."""
+
+    def __init__(self, server: str, seconds: float) -> None:
+        """`seconds` is how long a request is retried."""
+        self._server, self._seconds = server, seconds
+        self._receivers: set[HttpReceiver] = set()
+        self._last: CallFailed | Unavailable | None = None
+        """Kept until a reply comes: between two requests the agent waits for the same cause."""
+
+    @property
+    def cause(self) -> str:
+        """Why the agent waits; empty if it does not."""
+        if self._last is not None and not any(receiver.has_begun for receiver in self._receivers):
+            last = self._last
+            return last.reason if isinstance(last, CallFailed) else f"{last.service}: {last.reason}"
+        silent = min((time.monotonic() - receiver.silent_since for receiver in self._receivers), default=0.0)
+        return f"{self._server} has sent nothing for {silent:.0f} s" if silent > SILENT_SECONDS else ""
+
+    async def call(self, provider: Provider, call: Call, receiver: HttpReceiver) -> Reply:
+        """Make a call, again and again until one succeeds or the agent has got a part of the reply."""
+
+        def should_retry(error: CallFailed | Unavailable) -> bool:
+            if isinstance(error, Paused) or (receiver.is_gone() and isinstance(error, Unavailable)):
+                return False
+            # A long line is only the effect of a rate limit: the server's own words explain more.
+            if not (isinstance(error, LineTooLong) and type(self._last) is ModelUnavailable):
+                self._last = error
+            return not (receiver.has_begun or receiver.is_gone())
+
+        self._receivers.add(receiver)
+        try:
+            reply: Reply = await retrying(should_retry, _PAUSES, self._seconds)(provider.call, call)
+        finally:
+            self._receivers.discard(receiver)
+        self._last = None
+        return reply

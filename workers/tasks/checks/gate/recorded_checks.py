@@ -69,7 +69,9 @@ class RecordedChecks:
     def _ended(
         self, begun: CheckBegun, run: CheckRun, earlier: Sequence[CheckRun], seconds: float
     ) -> CheckEnded:
-        failures = latest_failures([run for run in earlier if not (run.tests or run.is_cut_short)])
+        failures = latest_failures(
+            [run for run in earlier if run.has_verdict and not (run.tests or run.is_cut_short)]
+        )
         if not failures and run.earlier_failure:
             failures = [CheckRun(CheckOutcome.FAILED, self.clean(run.earlier_failure))]
         is_flaky = run.has_passed and not run.tests and bool(failures)

@@ -18,6 +18,7 @@ from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Record
+from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
@@ -286,6 +287,18 @@ def test_no_outage_gets_a_change_blamed(culprit: int, has_report: bool) -> None:
         world.interfere = fail
         world.drain()
         assert world.blamed() <= {f"t{culprit}"}, (begins, runs)
+
+
+def test_a_failed_download_does_not_make_the_check_flaky() -> None:
+    world = fill(GateWorld({"a": b""}), 1)
+    outages = [CheckRun.without(Prerequisite.DOWNLOAD, "HTTP 503", "a download failed")]
+
+    async def fail_once(request: CheckRequest) -> CheckRun | None:
+        return outages.pop() if request.prefix and outages else None
+
+    world.interfere = fail_once
+    world.drain()
+    assert (outages, world.state.green, world.state.flaky) == ([], 1, 0)
 
 
 def test_two_different_flaky_tests_are_no_repeated_failure() -> None:

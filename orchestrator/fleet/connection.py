@@ -1,7 +1,7 @@
 """How a command finds its fleet: by the settings, or by the file DIR/fleet.json.
 
-`convoy up` writes down where its broker and Redis are; any other command that is run in the same
-directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS says otherwise.
+`convoy up` records the addresses of its broker and Redis; any other command that is run in the same
+directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS is set.
 """
 
 import os
@@ -40,7 +40,7 @@ from codeconvoy.workers.runtime.bus.protocol import Bus
 
 FLEET_FILE = "fleet.json"
 CLIENT = "client"
-"""The kind of a process that is no part of the fleet, such as a command."""
+"""The kind of a process that is not part of the fleet, such as a command."""
 START_SECONDS = 30.0
 """How long a process of the fleet waits for an answer of a broker to which a whole fleet connects at once."""
 _SECRET_OPTION = re.compile(r"password|secret|token|\.key\.pem|oauthbearer\.config|jaas", re.IGNORECASE)
@@ -106,18 +106,18 @@ def find_connection(settings: Settings) -> Connection:
     offsets of its own broker's log.
 
     Raises:
-        Unavailable: neither says where they are.
+        Unavailable: neither has their addresses.
         BadInput: fleet.json can't be read.
     """
-    given = settings.model_fields_set
-    found = read_connection(settings.data)
-    if found is not None and settings.kafka in ("", found.kafka):
+    explicit = settings.model_fields_set
+    announced = read_connection(settings.data)
+    if announced is not None and settings.kafka in ("", announced.kafka):
         return Connection(
-            kafka=found.kafka,
-            redis=settings.redis or found.redis,
-            prefix=settings.prefix if "prefix" in given else found.prefix,
-            partitions=settings.partitions if "partitions" in given else found.partitions,
-            embedded=found.embedded,
+            kafka=announced.kafka,
+            redis=settings.redis or announced.redis,
+            prefix=settings.prefix if "prefix" in explicit else announced.prefix,
+            partitions=settings.partitions if "partitions" in explicit else announced.partitions,
+            embedded=announced.embedded,
         )
     remedy = "or run `convoy up` in this directory, which finds or starts one"
     if elsewhere := container_remedy():
@@ -145,7 +145,7 @@ def credentials_of(
 ) -> Credentials:
     """Return the keys that the roles may use, by name.
 
-    Those of the models' vendors are settings; one that a role's option `key` names is
+    The keys of model vendors are settings; a key that a role's option `key` names is
     NAME_API_KEY in the environment.
     """
     accounts = accounts_of(settings, roles, environment)
@@ -157,7 +157,9 @@ def redactor_of(
 ) -> Redactor:
     """Return the redactor for every secret that a process with these settings holds. `redis` is its URL."""
     urls = [redis, settings.schema_registry, *environment.values()]
-    urls += (one.options.get("base_url", "") for role in roles.values() for _, one in role.by_provider())
+    urls += (
+        variant.options.get("base_url", "") for role in roles.values() for _, variant in role.by_provider()
+    )
     secrets = credentials_of(settings, roles, environment).values()
     held = [
         *secrets,
@@ -178,7 +180,7 @@ def find_redactor(environment: Mapping[str, str]) -> Redactor:
         roles |= roles_of(settings)
         redis = find_connection(settings).redis
     except ConvoyError:
-        pass  # Whoever asked meets the same error, and tells it. What could be read is known all the same.
+        pass  # The caller gets the same error, and reports it. The secrets read so far are still redacted.
     return redactor_of(settings, roles, environment, redis)
 
 
@@ -197,7 +199,7 @@ def roles_of(settings: Settings) -> Mapping[str, Role]:
 
 async def check_partitions(bus: Bus, topics: Topics) -> None:
     """Check that the logs have the partition count of the settings. With another count, a file or a job would
-    be looked for in the wrong partition. Topics that do not exist yet are no fault.
+    be looked for in the wrong partition. Topics that do not exist yet are ignored.
 
     Raises:
         BadInput: a topic has another count, or needs a migration.
@@ -221,33 +223,33 @@ async def connect(
         BadInput: a setting or a role can't be used.
         Unavailable: the broker, Redis or the schema registry does not answer, or none is set.
     """
-    found = find_connection(settings)
-    topics = Topics(found.prefix, found.partitions)
+    connection = find_connection(settings)
+    topics = Topics(connection.prefix, connection.partitions)
     roles = roles_of(settings)
     registry = ConfluentRegistry.connect(settings.schema_registry) if settings.schema_registry else None
     codec = Codec.create(registry, topics, (*roles, *SERVICE_ROLES))
-    patience = PATIENCE_SECONDS if process == CLIENT else START_SECONDS
-    client = kafka_settings(settings, found.kafka)
+    answer_seconds = PATIENCE_SECONDS if process == CLIENT else START_SECONDS
+    client = kafka_settings(settings, connection.kafka)
     if process == CLIENT:  # a process of the fleet repeats a write that timed out; a command has one attempt
         client = {"delivery.timeout.ms": f"{RETRY_SECONDS * 1000:.0f}", **client}
-    bus = KafkaBus(client, embedded=found.embedded, answer_seconds=patience)
-    redis = open_redis(found.redis)
+    bus = KafkaBus(client, embedded=connection.embedded, answer_seconds=answer_seconds)
+    redis = open_redis(connection.redis)
     fleet = Fleet(
         bus=bus,
         redis=redis,
-        redis_prefix=found.prefix,
+        redis_prefix=connection.prefix,
         codec=codec,
         topics=topics,
         roles=roles,
         credentials=credentials_of(settings, roles, environment),
-        settings=settings.for_workers(found.kafka, found.redis),
-        redact=redactor_of(settings, roles, environment, found.redis),
+        settings=settings.for_workers(connection.kafka, connection.redis),
+        redact=redactor_of(settings, roles, environment, connection.redis),
         keep=Keep(settings.keep_prompts_seconds, settings.keep_prompts_megabytes),
     )
     try:
         await check_redis(redis)
-        with tracing(settings, process, instance or f"{socket.gethostname()}-{os.getpid()}") as told:
-            yield replace(fleet, tracing=told)
+        with tracing(settings, process, instance or f"{socket.gethostname()}-{os.getpid()}") as tracer:
+            yield replace(fleet, tracing=tracer)
     finally:
         await bus.close()
         await redis.aclose()

@@ -42,7 +42,7 @@ def find_data(directory: Path | None = None) -> Path:
     """Return the fleet's directory, if none is given: one for a whole git repository, wherever in it a
     command runs. Two fleets on one repository would publish two histories to one branch."""
     here = directory or Path.cwd()
-    root = next((one for one in (here, *here.parents) if os.path.exists(one / ".git")), here)
+    root = next((folder for folder in (here, *here.parents) if os.path.exists(folder / ".git")), here)
     return Path(DATA_NAME) if root == here and directory is None else root / DATA_NAME
 
 
@@ -67,7 +67,7 @@ def _split_at(separators: str) -> BeforeValidator:
 
     def split(value: object) -> object:
         return (
-            [one.strip() for one in re.split(f"[{separators}]", value) if one.strip()]
+            [item.strip() for item in re.split(f"[{separators}]", value) if item.strip()]
             if isinstance(value, str)
             else value
         )
@@ -75,18 +75,18 @@ def _split_at(separators: str) -> BeforeValidator:
     return BeforeValidator(split)
 
 
-def _check_shown_path(given: str) -> str:
-    path = os.path.normpath(os.path.expanduser(given))
+def _check_shown_path(text: str) -> str:
+    path = os.path.normpath(os.path.expanduser(text))
     if not os.path.isabs(path) or path.rstrip("/") in ("", "/tmp", "/home", "/etc", "/proc", "/dev", "/sys"):
-        raise ValueError(f"{given!r} must be an absolute path, and no directory that a sandbox has itself")
+        raise ValueError(f"{text!r} must be an absolute path, and not one of a sandbox's own directories")
     return path
 
 
 def _check_shared_file(entry: str) -> str:
-    name, given = split_entry(entry)
-    source = os.path.normpath(os.path.expanduser(given))
+    name, named_source = split_entry(entry)
+    source = os.path.normpath(os.path.expanduser(named_source))
     if not os.path.isabs(source):
-        raise ValueError(f"{given!r} must be an absolute path, such as $PWD/{given}")
+        raise ValueError(f"{named_source!r} must be an absolute path, such as $PWD/{named_source}")
     if name and not is_normal(name):
         raise ValueError(f"{name!r} must be a path from the top of a checkout, such as config/.env")
     return f"{name}={source}" if name else source
@@ -102,7 +102,7 @@ def _check_url(url: str) -> str:
     try:
         WebOrigin.of(url)
     except ValueError:  # its message may quote a part of a password
-        raise ValueError("each entry must be a URL of HTTP or HTTPS") from None
+        raise ValueError("each entry must be an HTTP or HTTPS URL") from None
     return url
 
 
@@ -240,7 +240,6 @@ class Settings(BaseSettings):
 
     @property
     def identity(self) -> IdentitySettings:
-        """The name and key with which git workers commit and sign."""
         return IdentitySettings(
             name=self.git_name,
             email=self.git_email,
@@ -251,7 +250,6 @@ class Settings(BaseSettings):
 
     @property
     def sandbox(self) -> SandboxSettings:
-        """The settings for sandboxes."""
         return SandboxSettings(
             paths=self.sandbox_paths,
             variables=self.sandbox_variables,
@@ -265,7 +263,6 @@ class Settings(BaseSettings):
 
     @property
     def model_keys(self) -> Mapping[str, SecretStr | None]:
-        """The keys by provider."""
         return {
             "openai": self.openai_api_key,
             "anthropic": self.anthropic_api_key or self.anthropic_auth_token,
@@ -273,7 +270,7 @@ class Settings(BaseSettings):
         }
 
 
-def load_settings(**given: object) -> Settings:
+def load_settings(**overrides: object) -> Settings:
     """Return the settings: what is given (options of the command line) over the environment.
 
     Raises:
@@ -281,7 +278,7 @@ def load_settings(**given: object) -> Settings:
             which may be a secret, is not shown.
     """
     try:
-        settings = Settings(**given)  # type: ignore[arg-type]
+        settings = Settings(**overrides)  # type: ignore[arg-type]
         prefix = migrated_prefixes(settings.data, settings.kafka).get(settings.prefix)
         return settings.model_copy(update={"prefix": prefix}) if prefix else settings
     except ValidationError as error:

@@ -89,10 +89,10 @@ def choose_ref(
         tree = WorkingTree(root)
         # These files are read from the working tree, so their changes apply in any case.
         paths = [path for path in tree.changes() if Path(path).name != FILE_NAME and root / path != job_file]
-    except BadInput as bad:
+    except BadInput as error:
         if include_uncommitted:
             raise
-        warn(f"Warning: {bad}")
+        warn(f"Warning: {error}")
         return ref
     changes = f"uncommitted changes in {counted(len(paths), 'file')}"
     if paths and include_uncommitted:
@@ -122,7 +122,7 @@ def job_of_goals(
     """
     check_goal_texts(goals)
     if until is not None:
-        check_campaign(goals, until, "--plan" * plan)
+        check_campaign(goals, until, "--plan" if plan else "")
     if not goals:
         raise BadInput("goals", "there is none", "Give each agent something to do")
     if not chosen.agents:
@@ -168,9 +168,9 @@ def check_campaign(goals: Sequence[str], until: str, other_source: str = "") -> 
 
 
 def check_goal_texts(goals: Sequence[str]) -> None:
-    """Refuse a goal that is empty, or is no text."""
+    """Refuse a goal that is empty, or is not a text."""
     for goal in goals:
         if not isinstance(goal, str):
-            raise BadInput("GOAL", f"a {type(goal).__name__} is no text", "Pass each goal as an argument")
+            raise BadInput("GOAL", f"a {type(goal).__name__} is not a text", "Pass each goal as an argument")
         if not goal.strip():
             raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")

@@ -52,9 +52,11 @@ class Authors:
         if at is None:
             return self.changes[-1].task_id
         writer = await self._writer_of(at)
-        of_file = [one for one in self.changes if any(file.path == at.path for file in one.files)]
+        of_file = [change for change in self.changes if any(file.path == at.path for file in change.files)]
         return (
-            writer if any(one.task_id == writer for one in of_file) else (of_file or self.changes)[-1].task_id
+            writer
+            if any(change.task_id == writer for change in of_file)
+            else (of_file or self.changes)[-1].task_id
         )
 
     def _first_named(self, item: Feedback) -> CodeLocation | None:
@@ -63,10 +65,10 @@ class Authors:
         if not paths:
             return None
         names = "|".join(map(re.escape, sorted(paths, key=len, reverse=True)))
-        found = list(
+        mentions = list(
             re.finditer(rf'(?<![\w.-])({names})(?![\w-])(?:(?::|\(|", line )(\d{{1,9}}))?', item.text)
         )
-        best = next((one for one in found if one[2]), next(iter(found), None))
+        best = next((mention for mention in mentions if mention[2]), next(iter(mentions), None))
         return CodeLocation(item.commit, best[1], int(best[2] or 0)) if best else None
 
     async def _writer_of(self, at: CodeLocation) -> str:
@@ -94,7 +96,7 @@ class PullRequestWork:
 
     @property
     def spec(self) -> JobSpec:
-        """The latest job that is no follow-up. A follow-up may have had only the rest of a budget."""
+        """The latest job that is not a follow-up. A follow-up may have had only the rest of a budget."""
         specs = [job.spec for job in reversed(self.jobs) if job.spec]
         return next((spec for spec in specs if not spec.retry.follow_up), specs[0])
 
@@ -106,15 +108,15 @@ class PullRequestWork:
 
     def attempt_at(self, item: Feedback) -> tuple[JobState, TaskState] | None:
         """Return the task that got some feedback, or its last retry; None if no agent has got it."""
-        found = None
+        attempt = None
         for job in self.jobs:
             sent = job.spec.pull_request.feedback if job.spec and job.spec.pull_request else ()
-            task_id = next((one.task_id for one in sent if one.key == item.key), None)
+            task_id = next((feedback.task_id for feedback in sent if feedback.key == item.key), None)
             # `convoy tell` copies the field to later jobs, which are about something else.
-            if found is None or (job.spec and job.spec.retry.job == found[0].job_id):
+            if attempt is None or (job.spec and job.spec.retry.job == attempt[0].job_id):
                 states = (state for state in job.tasks.values() if task_id in task_ids(state.task))
-                found = next(((job, state) for state in states), found)
-        return found
+                attempt = next(((job, state) for state in states), attempt)
+        return attempt
 
     def reply_to(self, item: Feedback, job: JobState, state: TaskState) -> str | None:
         """Return the reply to feedback that a task has worked on; None if its job was stopped."""
@@ -145,10 +147,10 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
     Raises:
         BadInput: no job has opened it, or several repositories have that number.
     """
-    found: dict[str, str] = {}
+    workspaces: dict[str, str] = {}
     for job in await fleet.jobs().jobs():
         # `convoy publish` opens pull requests, too, so the workspace is asked.
-        if job.spec is not None and job.change and job.spec.workspace not in found.values():
+        if job.spec is not None and job.change and job.spec.workspace not in workspaces.values():
             view = await fleet.workspaces().view(job.spec.workspace)
             link = view.published.pull_request if view and view.published else None
             if (
@@ -158,13 +160,13 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
             ):
                 if wanted is None:
                     return job.spec.workspace
-                found.setdefault(link.url, job.spec.workspace)
-    if len(found) > 1:
-        raise BadInput("PR", f"several have that number: {', '.join(found)}", "Give its URL")
-    if not found:
+                workspaces.setdefault(link.url, job.spec.workspace)
+    if len(workspaces) > 1:
+        raise BadInput("PR", f"several have that number: {', '.join(workspaces)}", "Give its URL")
+    if not workspaces:
         which = "a pull request" if wanted is None else f"the pull request {wanted!r}"
         raise BadInput("PR", f"no job of this fleet has opened {which}", "`convoy run --pr` opens one")
-    return next(iter(found.values()))
+    return next(iter(workspaces.values()))
 
 
 async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
@@ -207,7 +209,7 @@ async def plan_fix(
 
 
 def _as_message(text: str) -> str:
-    """Cut a text to the size of one message, and say so."""
+    """Cut a text to the size of one message, and mark the cut."""
     raw, cut = text.replace("\0", "").encode(errors="replace"), "\n[The rest is left out.]"
     if len(raw) <= MAX_MESSAGE_BYTES:
         return raw.decode()

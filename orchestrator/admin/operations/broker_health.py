@@ -38,7 +38,7 @@ Allowed = Mapping[tuple[Resource, str], frozenset[str]]
 """The operations that this user may perform on each topic and group."""
 
 
-async def look_at_broker(
+async def diagnose_broker(
     settings: Settings, connection: Connection, processes: Sequence[str]
 ) -> AsyncIterator[Finding]:
     """Yield the findings about the broker.
@@ -107,7 +107,7 @@ def _topics(topics: Topics, wanted: tuple[str, ...], counts: Mapping[str, int]) 
         return bad("topics", wrong)
     if missing := [name for name in wanted if name not in counts]:
         remedy = "`convoy orchestrator` creates them when it starts"
-        return Finding("topics", Grade.NOTE, f"missing: {_some(missing)}", remedy)
+        return Finding("topics", Grade.NOTE, f"missing: {_abbreviated(missing)}", remedy)
     return good("topics", f"all exist, with {topics.partitions} partitions each")
 
 
@@ -119,8 +119,8 @@ def _allowed(admin: BrokerAdmin, needed: Mapping[str, Sequence[Right]]) -> Allow
     }
     on_topics = admin.allowed_on_topics(named[Resource.TOPIC])
     on_groups = admin.allowed_on_groups(named[Resource.GROUP])
-    return {(Resource.TOPIC, name): found for name, found in on_topics.items()} | {
-        (Resource.GROUP, name): found for name, found in on_groups.items()
+    return {(Resource.TOPIC, name): operations for name, operations in on_topics.items()} | {
+        (Resource.GROUP, name): operations for name, operations in on_groups.items()
     }
 
 
@@ -145,21 +145,23 @@ def _rights(
     missing = {name: missing_rights(needed[name], allowed) for name in processes or needed}
     lacking = [name for name, rights in missing.items() if rights]
     if not lacking:
-        return good("rights", f"{user} may do what {_some(processes) or 'every process'} needs")
+        return good("rights", f"{user} may do what {_abbreviated(processes) or 'every process'} needs")
     rights = dict.fromkeys(right for name in lacking for right in missing[name])
-    shown = _some([f"{right.operation} {right.resource} {right.name}" for right in rights])
+    shown = _abbreviated([f"{right.operation} {right.resource} {right.name}" for right in rights])
     remedy = f"convoy acl {' '.join((*processes, '--principal', user))} | sh"
     if not processes and not missing[OPERATOR]:
-        says = f"{user} may run commands, but not processes, which also need: {shown}"
-        return Finding("rights", Grade.NOTE, says, f"If it is to run them: {remedy}")
-    says = f"{user} may not: {shown}; needed by {_some(lacking)}"
-    return Finding("rights", Grade.BAD, says, f"{remedy}, and remove ACLs that deny it")
+        text = f"{user} may run commands, but not processes, which also need: {shown}"
+        return Finding("rights", Grade.NOTE, text, f"If it is to run them: {remedy}")
+    text = f"{user} may not: {shown}; needed by {_abbreviated(lacking)}"
+    return Finding("rights", Grade.BAD, text, f"{remedy}, and remove ACLs that deny it")
 
 
 async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed: Allowed) -> Finding:
     """Create a topic with the settings of `proposals`, write the largest record, read it."""
     known = [operations for (resource, _), operations in allowed.items() if resource is Resource.TOPIC]
-    if known and not all({Operation.CREATE.name, Operation.DELETE.name} <= one for one in known):
+    if known and not all(
+        {Operation.CREATE.name, Operation.DELETE.name} <= operations for operations in known
+    ):
         return good("trial", "left out: this user may not create and delete topics")
     name = f"{topics.prefix}.doctor.{uuid.uuid4().hex[:8]}"
     config = next(item.config for item in topics.settings(()) if item.name == topics.proposals)
@@ -168,8 +170,8 @@ async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed:
         await bus.create_topics({name: config}, 1)
         try:
             await bus.producer("doctor").write([Outgoing(name, "", value)])
-            found = await bus.reader().read(TopicPartition(name, 0), 0, 1, READ_SECONDS)
-            if [record.value for record in found] != [value]:
+            records = await bus.reader().read(TopicPartition(name, 0), 0, 1, READ_SECONDS)
+            if [record.value for record in records] != [value]:
                 raise Unavailable("Kafka", f"{name} does not return what was written", "See its log")
         finally:
             with suppress(Unavailable):
@@ -184,19 +186,19 @@ def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Fi
     them."""
     wanted = {item.name: item.config for item in topics.settings(SERVICE_ROLES) if item.name in existing}
     note = None
-    for name, found in admin.settings(list(wanted)).items():
-        wrong = {key: value for key, value in wanted[name].items() if found.get(key, value) != value}
+    for name, actual in admin.settings(list(wanted)).items():
+        wrong = {key: value for key, value in wanted[name].items() if actual.get(key, value) != value}
         if wrong:
-            says = f"{name} has {', '.join(f'{key}={found[key]}' for key in wrong)}"
+            text = f"{name} has {', '.join(f'{key}={actual[key]}' for key in wrong)}"
             change = ",".join(f"{key}={value}" for key, value in wrong.items())
             remedy = (
                 'kafka-configs.sh --bootstrap-server "$CONVOY_KAFKA" --alter '
                 f"--topic {name} --add-config {change}"
             )
             if not wrong.keys() <= OPTIONAL_SETTINGS:
-                return Finding("topic settings", Grade.BAD, says, remedy)
-            says += ", so the broker's size limit applies to compressed records only"
-            note = Finding("topic settings", Grade.NOTE, says, f"If the broker allows it: {remedy}")
+                return Finding("topic settings", Grade.BAD, text, remedy)
+            text += ", so the broker's size limit applies to compressed records only"
+            note = Finding("topic settings", Grade.NOTE, text, f"If the broker allows it: {remedy}")
     return note
 
 
@@ -208,17 +210,17 @@ def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:
         **{f"worker.{role}": f"worker {role}" for role in SERVICE_ROLES},
     }
     try:
-        found = admin.members([topics.group(name) for name in names])
+        members = admin.members([topics.group(name) for name in names])
     except Unavailable as error:
         return Finding("processes", Grade.NOTE, error.reason, error.remedy)
-    absent = sorted({shown for name, shown in names.items() if not found[topics.group(name)]})
+    absent = sorted({shown for name, shown in names.items() if not members[topics.group(name)]})
     if absent:
         remedy = f"Start them: {', '.join(f'`convoy {name}`' for name in absent)}, or `convoy up`"
         return Finding("processes", Grade.NOTE, f"not running: {', '.join(absent)}", remedy)
     return good("processes", "orchestrator, projector, detector and the workers git, merge and runner run")
 
 
-def _some(names: Sequence[str]) -> str:
+def _abbreviated(names: Sequence[str]) -> str:
     """Return the first of the names, and how many more there are."""
     more = f" and {len(names) - SHOWN} more" if len(names) > SHOWN else ""
     return ", ".join(names[:SHOWN]) + more

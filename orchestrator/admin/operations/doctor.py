@@ -14,10 +14,14 @@ from itertools import groupby
 from os.path import basename, dirname
 from pathlib import Path
 
-from codeconvoy.orchestrator.admin.operations.broker_health import look_at_broker
+from codeconvoy.orchestrator.admin.operations.broker_health import diagnose_broker
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, bad, good
-from codeconvoy.orchestrator.admin.operations.model_health import call_models, look_at_models, look_at_servers
-from codeconvoy.orchestrator.admin.operations.redis_health import look_at_redis
+from codeconvoy.orchestrator.admin.operations.model_health import (
+    call_models,
+    diagnose_models,
+    diagnose_servers,
+)
+from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
     credentials_of,
@@ -54,12 +58,13 @@ def describe_view(toolchains: Toolchains) -> Iterator[Finding]:
         "read-only": ["/usr", *_by_folder(paths)],
         "shown empty": toolchains.hidden,
         "copied into checkouts, where agents can read them": [
-            f"{one.source} as {one.name}" if one.name else one.source for one in toolchains.shared_files
+            f"{file.source} as {file.name}" if file.name else file.source for file in toolchains.shared_files
         ],
         "variables": sorted(toolchains.variables),
         "settings, without logins": [f"~/{path}" for path in toolchains.settings_files],
         "mirrors": [
-            f"{one} (the worker adds its login)" if one.authorization else str(one) for one in web.mirrors
+            f"{mirror} (the worker adds its login)" if mirror.authorization else str(mirror)
+            for mirror in web.mirrors
         ],
         "proxies": [
             f"{url.rpartition('@')[2]} for {scheme}" for scheme, url in web.proxies.items() if scheme != "no"
@@ -98,22 +103,24 @@ async def examine(
     Raises:
         BadInput: there is no such process.
     """
-    found: list[Finding] = []
+    findings: list[Finding] = []
     connection = None
     try:
         connection = find_connection(settings)
     except ConvoyError as error:
-        found.append(bad("connection", error))
+        findings.append(bad("connection", error))
     else:
-        found.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
-        found += [finding async for finding in look_at_broker(settings, connection, processes)]
-        found.append(await look_at_redis(connection.redis, connection.prefix))
-    found += [finding async for finding in _roles(settings, environment, connection, calls_models)]
-    found += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
-    found += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
-    found.append(_cache(settings.cache))
+        findings.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
+        findings += [finding async for finding in diagnose_broker(settings, connection, processes)]
+        findings.append(await diagnose_redis(connection.redis, connection.prefix))
+    findings += [finding async for finding in _roles(settings, environment, connection, calls_models)]
+    findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
+    findings += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
+    findings.append(_cache(settings.cache))
     redact = find_redactor(environment)
-    return [replace(each, says=redact(each.says), remedy=redact(each.remedy)) for each in found]
+    return [
+        replace(finding, says=redact(finding.says), remedy=redact(finding.remedy)) for finding in findings
+    ]
 
 
 async def _roles(
@@ -126,7 +133,7 @@ async def _roles(
     except BadInput as error:
         yield bad("roles", error)
         return
-    answers = ability(roles, settings, environment)
+    answers = role_problems(roles, settings, environment)
     able = [name for name, why in answers.items() if why is None]
     yield good("roles", f"{len(able)} of {len(roles)} can run: {', '.join(able)}")
     unable = [(name, why) for name, why in answers.items() if why is not None]
@@ -135,16 +142,16 @@ async def _roles(
         names = ", ".join(name for name, _ in alike)
         yield Finding("roles", Grade.NOTE, f"{names} can't: {reason}", alike[0][1])
     credentials = credentials_of(settings, roles, environment)
-    for finding in look_at_servers([roles[name] for name in able]):
+    for finding in diagnose_servers([roles[name] for name in able]):
         yield finding
-    async for finding in look_at_models([roles[name] for name in able], credentials, connection):
+    async for finding in diagnose_models([roles[name] for name in able], credentials, connection):
         yield finding
     if calls_models:
         for finding in await call_models([roles[name] for name in able], credentials):
             yield finding
 
 
-def ability(
+def role_problems(
     roles: Mapping[str, Role], settings: Settings, environment: Mapping[str, str]
 ) -> Mapping[str, BadInput | None]:
     """Return for each role why it can't run here, or None if it can."""
@@ -166,10 +173,10 @@ def ability(
 def _git() -> Finding:
     remedy = f"Install git {'.'.join(map(str, GIT_AT_LEAST))} or later"
     try:
-        said = run_program(["git", "--version"], PROGRAM_SECONDS).check()
+        result = run_program(["git", "--version"], PROGRAM_SECONDS).check()
     except OSError:
         return Finding("git", Grade.BAD, "it is not installed", remedy)
-    version = said.stdout.decode(errors="replace").strip().removeprefix("git version ")
+    version = result.stdout.decode(errors="replace").strip().removeprefix("git version ")
     numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
     return good("git", version) if numbers >= GIT_AT_LEAST else Finding("git", Grade.BAD, version, remedy)
 
@@ -185,10 +192,10 @@ def _sandbox(settings: Settings) -> Finding:
 
 def _ruff() -> Finding:
     try:
-        said = run_ruff("--version", seconds=PROGRAM_SECONDS).check()
+        result = run_ruff("--version", seconds=PROGRAM_SECONDS).check()
     except OSError as error:
         return Finding("ruff", Grade.BAD, f"it can't be run: {error}", "Install codeconvoy again")
-    return good("ruff", said.stdout.decode(errors="replace").strip().removeprefix("ruff "))
+    return good("ruff", result.stdout.decode(errors="replace").strip().removeprefix("ruff "))
 
 
 def _cache(cache: Path) -> Finding:
@@ -198,7 +205,7 @@ def _cache(cache: Path) -> Finding:
             "cache", Grade.BAD, f"{cache} can't be written", "Set CONVOY_CACHE to another directory"
         )
     free = shutil.disk_usage(there).free
-    says = f"{free / 1024**3:.1f} GiB free at {cache}"
+    text = f"{free / 1024**3:.1f} GiB free at {cache}"
     if free < LITTLE_DISK:
-        return Finding("cache", Grade.BAD, says, "Make room, or set CONVOY_CACHE to another disk")
-    return good("cache", says)
+        return Finding("cache", Grade.BAD, text, "Make room, or set CONVOY_CACHE to another disk")
+    return good("cache", text)

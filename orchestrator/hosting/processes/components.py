@@ -81,8 +81,8 @@ class Component:
 
     def problems(self) -> tuple[str, ...]:
         """Return why it is not healthy; empty if it is."""
-        found = {name: health.problems() for name, health in self.healths.items()}
-        return tuple(f"{name}: {problem}" for name, problems in found.items() for problem in problems)
+        by_engine = {name: health.problems() for name, health in self.healths.items()}
+        return tuple(f"{name}: {problem}" for name, problems in by_engine.items() for problem in problems)
 
     @property
     def is_hanging(self) -> bool:
@@ -98,10 +98,10 @@ class ComponentMaker:
         fleet: Fleet,
         instance: str,
         registry: CollectorRegistry,
-        hurry: asyncio.Event | None = None,
+        skip_grace: asyncio.Event | None = None,
     ) -> None:
-        """Workers that stop give their running tasks the grace period, or only a few once `hurry` is set."""
-        self._hurry = hurry
+        """Stopping workers give their running tasks the grace period; `skip_grace` cuts it short."""
+        self._skip_grace = skip_grace
         self._fleet, self._instance, self._registry = fleet, instance, registry
         self._families = Families(registry)
         self._waiters = ChangeWaiters()
@@ -142,7 +142,7 @@ class ComponentMaker:
 
     async def listen(self, stop: asyncio.Event) -> None:
         """Notify the workers of this process of changes, until `stop` is set."""
-        await _beside(partial(self._fleet.change_feed().listen, self._waiters), stop)
+        await _run_until_stopped(partial(self._fleet.change_feed().listen, self._waiters), stop)
 
     def _fold(self, consumer: FoldConsumer[Any], name: str, health: Health) -> Engine:
         context, store = self._context(name, consumer.name, health), self._fleet.store(consumer.name)
@@ -225,7 +225,7 @@ class ComponentMaker:
                 leases,
                 limits,
                 fleet.redact,
-                self._hurry,
+                self._skip_grace,
                 pause.hold,
                 loads,
             )
@@ -276,36 +276,38 @@ async def _check_models(role: Role, fleet: Fleet) -> None:
     """
     from codeconvoy.workers.roles.start_check import check_models
 
-    for found in (await check_models([role], fleet.credentials))[role.name]:
-        if found.bad is not None:
-            raise found.bad
-        if found.note:
-            logger.warning("can't check whether %s knows key and model: %s", found.server, found.note)
+    for check in (await check_models([role], fleet.credentials))[role.name]:
+        if check.bad is not None:
+            raise check.bad
+        if check.note:
+            logger.warning(
+                "can't check whether %s accepts the key and the model: %s", check.server, check.note
+            )
 
 
 async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:
     """Run engines side by side. If one ends, the others are stopped; all have ended when this returns."""
 
-    async def one(engine: Engine) -> None:
+    async def run_engine(engine: Engine) -> None:
         try:
             await engine(stop)
         finally:
             stop.set()
 
-    for outcome in await asyncio.gather(*map(one, engines), return_exceptions=True):
+    for outcome in await asyncio.gather(*map(run_engine, engines), return_exceptions=True):
         if outcome is not None:
             raise outcome
 
 
-async def _beside(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
+async def _run_until_stopped(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
     """Run endless work until `stop` is set."""
     running, stopped = asyncio.ensure_future(work()), asyncio.ensure_future(stop.wait())
     both: set[asyncio.Future[Any]] = {running, stopped}
     try:
         await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for one in both:
-            one.cancel()
+        for task in both:
+            task.cancel()
         await asyncio.wait(both)
     if not running.cancelled():
         running.result()

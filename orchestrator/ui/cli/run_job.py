@@ -77,10 +77,10 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
     control = terminal_control()
     with control.attend(spec) as job:
         job_id, workspace = control.detach(job)
-    looked = job.preview
-    assert looked is not None, "the job is new"
+    job_preview = job.preview
+    assert job_preview is not None, "the job is new"
     if output is Output.JSON:
-        name = workspace or looked.spec.workspace
+        name = workspace or job_preview.spec.workspace
         if not workspace:
             stderr().print(f"Note: the fleet may still choose a later workspace than {name}")
         print_json(
@@ -88,23 +88,27 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
                 "job_id": job_id,
                 "workspace": name,
                 "workspace_is_final": bool(workspace),
-                "tasks": len(looked.tasks),
+                "tasks": len(job_preview.tasks),
             }
         )
     else:
-        _show_submitted(stderr(), looked, job_id, workspace)
+        _show_submitted(stderr(), job_preview, job_id, workspace)
         if FATES[job.fleet_kind] is not Interrupted.GOES_ON:
             stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
         stdout().print(job_id)
 
 
-def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: str) -> None:
-    planned = counted(len(looked.tasks), "task") if looked.tasks else f"planned by {looked.spec.planner}"
-    if looked.spec.until:
-        planned = plain(f"until `{looked.spec.until}` lists nothing")
-    files = f"{counted(len(looked.files), 'file')}, " if looked.files else ""
+def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspace: str) -> None:
+    planned = (
+        counted(len(job_preview.tasks), "task")
+        if job_preview.tasks
+        else f"planned by {job_preview.spec.planner}"
+    )
+    if job_preview.spec.until:
+        planned = plain(f"until `{job_preview.spec.until}` lists nothing")
+    files = f"{counted(len(job_preview.files), 'file')}, " if job_preview.files else ""
     console.print(f"Job {job_id}: {files}{planned}, workspace {workspace or 'not chosen yet'}")
-    if looked.spec.directory:
-        console.print(f"  agents, prepare and the check start in {plain(looked.spec.directory)}/")
-    for skip in looked.skipped:
+    if job_preview.spec.directory:
+        console.print(f"  agents, prepare and the check start in {plain(job_preview.spec.directory)}/")
+    for skip in job_preview.skipped:
         console.print(f"  skipped {plain(skip.path)}: {plain(skip.reason)}")

@@ -13,7 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
-from codeconvoy.orchestrator.admin.operations.redis_health import look_at_redis
+from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, Connection, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, find_data
@@ -58,19 +58,19 @@ def run_standing_fleet(
     live: bool,
     supervised: bool,
 ) -> None:
-    """Run a fleet until it is told to stop. The arguments are the options of `convoy up`."""
+    """Run a fleet until it gets a stop signal. The arguments are the options of `convoy up`."""
     known = roles_of(settings)
     credentials = credentials_of(settings, known, os.environ)
     started, left, unchecked = asyncio.run(choose_roles(known, credentials, roles))
     console = stdout()
     stop_lingering(settings, print_note)
     with ExitStack() as stack:
-        say = partial(console.print, soft_wrap=True)
-        connection = stack.enter_context(running_services(settings, force, say))
+        on_note = partial(console.print, soft_wrap=True)
+        connection = stack.enter_context(running_services(settings, force, on_note))
         _print_start(console, settings, connection, left)
         board = stack.enter_context(standing_board(settings_at(settings, connection)))
         console.print(f"Board: {board.to()}", soft_wrap=True)
-        redis = asyncio.run(look_at_redis(connection.redis, connection.prefix))
+        redis = asyncio.run(diagnose_redis(connection.redis, connection.prefix))
         if redis.grade is Grade.BAD:  # the fleet waits until it is mended
             console.print(f"{plain(redis.says)} {plain(redis.remedy)}", soft_wrap=True)
         for note in unchecked:
@@ -152,7 +152,6 @@ class _StatePrinter:
         self.children: tuple[Child, ...] = ()
 
     def changed(self, child: Child) -> None:
-        """Print the new state of a process."""
         if child.state in (State.WAITING, State.CRASH_LOOP):
             self._print(f"{child.service.name}: {child.state}, {plain(child.last_exit)}")
         elif child.state is State.UNHEALTHY:
@@ -168,7 +167,7 @@ class _StatePrinter:
         self._report_if_up()
 
     def _report_if_up(self) -> None:
-        is_running = all(each.state is State.RUNNING for each in self.children)
+        is_running = all(process.state is State.RUNNING for process in self.children)
         if is_running and self._has_topics and not self._is_up:
             self._is_up = True
             self._print(f"The fleet is up: {len(self.children)} processes. Now: convoy run JOB.yaml")

@@ -85,7 +85,7 @@ async def show_to_end(
     if output is Output.JSON:
         return ended
     console.print()
-    last = await terminal_control().read_patiently(lambda: read_job_view(fleet, ended))
+    last = await terminal_control().read_through_outage(lambda: read_job_view(fleet, ended))
     for name, value in summary(last, now_ms(), os.getcwd()):
         console.print(f"{name:<10}{value}", soft_wrap=True)
     for state, command in await draft_commands(fleet, ended):
@@ -168,13 +168,13 @@ async def _poll(
     clock = asyncio.get_running_loop().time
     changed_at, is_explained = clock(), False
     while True:
-        view = await control.read_patiently(read)
+        view = await control.read_through_outage(read)
         if not is_explained and clock() - changed_at > SETTLE_SECONDS and control.is_disturbed:
             changed_at = clock()  # the cause is printed already
         if view is None and before is None and clock() - changed_at > PROJECTION_SECONDS:
             reason = f"job {job_id} has not reached it after {PROJECTION_SECONDS:.0f} s"
             raise Unavailable(
-                "projection", reason, "Is `convoy projector` running? `convoy watch` takes the job up again"
+                "projection", reason, "Is `convoy projector` running? `convoy watch` resumes watching the job"
             )
         if view is not None:
             job = view.job
@@ -201,9 +201,9 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
 
     async def work(fleet: Fleet) -> JobState:
         projection = fleet.jobs()
-        if was_down and not (found := await find_job(projection, job)).ended:
-            reason = f"none is working on job {found.job_id}"
-            raise Unavailable("fleet", reason, f"Continue it: convoy retry {found.job_id}")
+        if was_down and not (state := await find_job(projection, job)).ended:
+            reason = f"none is working on job {state.job_id}"
+            raise Unavailable("fleet", reason, f"Continue it: convoy retry {state.job_id}")
         # One that was submitted a moment ago may not have reached the projection.
         whole = job if job is not None and len(job) == ID_LENGTH else ""
         job_id = whole or (await find_job(projection, job)).job_id
@@ -216,4 +216,4 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
 async def _explain_standstill(fleet: Fleet, view: JobView | None) -> str:
     if view is None:
         return "See `convoy doctor`"
-    return (await terminal_control().read_patiently(lambda: with_absent_roles(fleet, view))).standstill
+    return (await terminal_control().read_through_outage(lambda: with_absent_roles(fleet, view))).standstill

@@ -299,6 +299,7 @@ class AgentRun:
             raise self.calls.failure
         self._note_session(progress)
         collected = await self.checkout.collect()
+        self._loops.edits = {edit.path: edit.after for edit in collected.edits}
         spent = self.calls.spent
         activity = Activity(
             step=progress.step,

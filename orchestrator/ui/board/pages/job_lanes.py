@@ -36,7 +36,7 @@ class TimelineLane:
     @property
     def usd(self) -> float:
         """The cost of its task, and of the helpers that have no rows."""
-        return self.task.usd + (0 if self.is_unfolded else sum(one.usd for one in self.helpers))
+        return self.task.usd + (0 if self.is_unfolded else sum(helper.usd for helper in self.helpers))
 
     @property
     def status(self) -> str:
@@ -116,7 +116,7 @@ async def _began(visit: Visit, task: Task) -> int:
 
 
 def _has_lane(state: TaskState) -> bool:
-    """Reading and publishing the repository, and the runs of a finder, are shown only in trouble."""
+    """Reading and publishing the repository, and the runs of a finder, are shown only after a failure."""
     is_routine = state.task.role == GIT_ROLE or kind_of(state.task.work).result is Found
     return not is_routine or bool(state.troubles) or state.status is TaskStatus.FAILED
 

@@ -46,9 +46,7 @@ def board(
     ] = False,
     allowed_host: Annotated[
         list[str] | None,
-        typer.Option(
-            metavar="NAME", help="A further name by which browsers reach the board. May be repeated."
-        ),
+        typer.Option(metavar="NAME", help="Another name by which browsers reach the board. May be repeated."),
     ] = None,
 ) -> None:
     """Follow and steer a fleet in the browser, until you press Ctrl-C.
@@ -75,7 +73,12 @@ def board(
     with terminating(), ExitStack() as stack:
         options = stack.enter_context(
             listening(
-                settings, say=print_note, host=host, port=port, allowed_hosts=names, is_read_only=read_only
+                settings,
+                on_note=print_note,
+                host=host,
+                port=port,
+                allowed_hosts=names,
+                is_read_only=read_only,
             )
         )
         components = READERS if read_only else (*FOLDS, *SERVICE_ROLES)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.admin.operations.doctor import ability, examine
+from codeconvoy.orchestrator.admin.operations.doctor import examine, role_problems
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -39,17 +39,17 @@ def doctor(
     convoy doctor -o json | jq '.[] | select(.grade == "bad")'
     ```
     """
-    found = asyncio.run(examine(load_settings(), os.environ, processes or (), calls_models=call_models))
+    findings = asyncio.run(examine(load_settings(), os.environ, processes or (), calls_models=call_models))
     if output is Output.JSON:
-        print_json(found)
+        print_json(findings)
     else:
         console = stdout()
-        for finding in found:
+        for finding in findings:
             line = f"{MARKS[finding.grade]:<5}{finding.what:<13} {plain(finding.says)}"
             console.print(line, style=STYLES[finding.grade], soft_wrap=True)
             if finding.remedy:
                 console.print(f"{'':<19}→ {plain(finding.remedy)}", soft_wrap=True)
-    if any(finding.grade is Grade.BAD for finding in found):
+    if any(finding.grade is Grade.BAD for finding in findings):
         raise typer.Exit(1)
 
 
@@ -63,7 +63,7 @@ def roles(output: OutputOption = Output.TEXT) -> None:
     """
     settings = load_settings()
     known = roles_of(settings)
-    able = ability(known, settings, os.environ)
+    able = role_problems(known, settings, os.environ)
     if output is Output.JSON:
         print_json(
             [

@@ -64,7 +64,7 @@ def fix(
             callback=not_empty("PR", "Give its number or URL"),
         ),
     ] = None,
-    watch: Annotated[bool, typer.Option("--watch", help="Go on until it is merged or closed.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Continue until it is merged or closed.")] = False,
     budget: Annotated[
         float | None,
         typer.Option(
@@ -95,7 +95,9 @@ def fix(
     ```
     """
     if not all(map(math.isfinite, (budget or 0, interval))):
-        raise BadInput("--budget" if math.isfinite(interval) else "--interval", "it is no number", "Give one")
+        raise BadInput(
+            "--budget" if math.isfinite(interval) else "--interval", "it is not a number", "Give one"
+        )
     with stored_fleet(writes=True):
         work = with_fleet(lambda fleet: _find(fleet, pull_request))
         usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)
@@ -152,11 +154,11 @@ class _Fixer:
             try:
                 self.fix_all()
                 reached = time.monotonic()
-            except Unavailable as away:
-                if away.service != SERVICE or time.monotonic() - reached > OUTAGE_SECONDS:
+            except Unavailable as error:
+                if error.service != SERVICE or time.monotonic() - reached > OUTAGE_SECONDS:
                     raise
-                pause = min(max(interval, away.retry_within or 0), OUTAGE_SECONDS)
-                print_note(f"{away.reason}. Trying again in {pause:.0f} s")
+                pause = min(max(interval, error.retry_within or 0), OUTAGE_SECONDS)
+                print_note(f"{error.reason}. Trying again in {pause:.0f} s")
             if self.stopped or self.state is not PullRequestState.OPEN:
                 self.has_failed = False  # each failure has its reply, and people have gone on from there
                 return
@@ -199,10 +201,17 @@ class _Fixer:
         else:
             done = f"{counted(self.rounds, 'round')}, {counted(len(self.replied), 'comment')} written"
             is_left = self.stopped or self._unsent
-            outcome = done if self.rounds or self.replied else "no new feedback" * (not is_left)
+            idle = "" if is_left else "no new feedback"
+            outcome = done if self.rounds or self.replied else idle
             unsent = f"{counted(len(self._unsent), 'comment')} refused: run the command again"
             skipped = (f"skipped the {line}" for line in self.skipped)
-            parts = (f"{url} is {self.state}", outcome, self.stopped, unsent * bool(self._unsent), *skipped)
+            parts = (
+                f"{url} is {self.state}",
+                outcome,
+                self.stopped,
+                unsent if self._unsent else "",
+                *skipped,
+            )
             stdout().print(plain("; ".join(filter(None, parts))), soft_wrap=True)
         if self.stopped or self.has_failed or self._unsent:
             raise typer.Exit(1)
@@ -212,13 +221,13 @@ class _Fixer:
         self.state = pull.state
         if pull.state is not PullRequestState.OPEN:
             return pull, []
-        found = await read_feedback(forge, pull, self.trusted)
-        self.skipped = found.skipped
-        for line in found.ignored:
+        feedback = await read_feedback(forge, pull, self.trusted)
+        self.skipped = feedback.skipped
+        for line in feedback.ignored:
             self._note_once(f"Ignoring the {line}. --trust LOGIN overrides that")
-        for line in found.skipped:
+        for line in feedback.skipped:
             self._note_once(f"Skipping the {line}")
-        return pull, [item for item in found.items if item.key not in self.replied]
+        return pull, [item for item in feedback.items if item.key not in self.replied]
 
     def _reply(self, pull: PullRequest, items: Sequence[Feedback]) -> list[Feedback]:
         """Reply to the feedback that agents have worked on. Return what no agent has got yet."""
@@ -289,7 +298,7 @@ class _Fixer:
         assert spec.pull_request is not None, "a fix is for a pull request"
         link = self.work.link
         self._ask(lambda forge: forge.check_access(link.settings.base))
-        receivers = {one.key: one.task_id for one in spec.pull_request.feedback}
+        receivers = {item.key: item.task_id for item in spec.pull_request.feedback}
         for item in items:
             if item.key in receivers:
                 print_note(f"The {item.title} goes to the agent of task {receivers[item.key][:SHORT_ID]}")

@@ -13,7 +13,7 @@ def unique_length(ids: Sequence[str]) -> int:
     """Return the length of the shortest prefix that distinguishes these ids, at least `SHORT_ID`."""
     apart = len(set(ids))
     lengths = range(SHORT_ID, max(map(len, ids), default=SHORT_ID))
-    return next((n for n in lengths if len({one[:n] for one in ids}) == apart), lengths.stop)
+    return next((n for n in lengths if len({id_[:n] for id_ in ids}) == apart), lengths.stop)
 
 
 def spec_line(task: TaskSpec, job_goal: str = "") -> str:
@@ -35,7 +35,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     job, state, task = view.job, view.state, view.state.task
     reason = state.reason or view.trouble or view.waiting
     goal = task.goal.partition("\n")[0]
-    calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they were kept long enough"
+    calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they have expired"
     yield f"task    {task.task_id}, round {task.round}: {goal}"
     yield f"for     {task.role} {task.path}"
     if state.control.escalated_from:

@@ -23,6 +23,8 @@ MOVED_COMMITS = "Your commits on snapshot"
 """The title of the commit that replaces a program's commits when its checkout moves."""
 _MAX_MESSAGE_BYTES = 64 * 1024
 _MAX_GRAPH_BYTES = 16 * 1024**2
+_SIGNS_OF_USE = (".git/logs", ".git/COMMIT_EDITMSG", ".git/refs/stash")
+"""git creates the first with any commit, branch or stash, unless the program has turned reflogs off."""
 _LIST_COMMITS = r"""
 head=$(git rev-list --ignore-missing -1 HEAD --)
 stashes=$(git rev-list --ignore-missing --walk-reflogs refs/stash --)
@@ -122,8 +124,7 @@ class OwnCommits:
             UnreadableCheckout: git can't read them before this time on the event loop's clock.
         """
         with Directory(self._path) as directory:
-            # git creates this folder with the first commit, branch or stash.
-            has_used_git = directory.blocking_path(".git/logs") == ".git/logs"
+            has_used_git = any(directory.blocking_path(path) == path for path in _SIGNS_OF_USE)
         if not has_used_git:
             self._graph = CommitGraph()
             return self._graph

@@ -44,11 +44,14 @@ class Ballot(_Part, frozen=True, kw_only=True):
         comments = self.comments[:limit] + _CUT * (len(self.comments) > limit)
         return msgspec.structs.replace(self, comments=comments)
 
+    @property
+    def title(self) -> str:
+        return f"arbiter {self.voter}" if self.is_arbiter else self.voter
+
     def __str__(self) -> str:
         """Format the ballot, such as `codex rejected: the last page is lost`."""
         verb = {True: "approved", False: "rejected", None: "did not vote"}[self.approved]
-        voter = f"arbiter {self.voter}" if self.is_arbiter else self.voter
-        return f"{voter} {verb}: {self.comments}" if self.comments else f"{voter} {verb}"
+        return f"{self.title} {verb}: {self.comments}" if self.comments else f"{self.title} {verb}"
 
 
 class Approval(_Part, frozen=True, kw_only=True):
@@ -89,4 +92,4 @@ def decide(ballots: Sequence[Ballot], quorum: int, has_arbiter: bool, *, is_veto
         return Decision.ACCEPTED
     if approvals and has_arbiter and not arbitration:
         return Decision.SPLIT
-    return Decision.REJECTED if any(one.approved is False for one in ballots) else Decision.INCONCLUSIVE
+    return Decision.REJECTED if any(ballot.approved is False for ballot in ballots) else Decision.INCONCLUSIVE

@@ -10,7 +10,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
-from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, JobDiff, diff_of, read_job_changes
@@ -34,7 +34,7 @@ _WEAKENED = re.compile(r"^Convoy-Weakened\S*: .*$", re.MULTILINE)
 
 
 class ApplyOutcome(StrEnum):
-    """What `apply` has done."""
+    """The result of `apply`."""
 
     MERGED = "merged"
     SQUASHED = "squashed"
@@ -69,13 +69,13 @@ class ApplyTarget:
     is_applied: bool
 
 
-def find_apply_target(found: JobChanges, cache: Path) -> ApplyTarget | None:
+def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
     """Return the job's own working tree; None if it is not on this machine, or on no branch."""
-    if found.workspace is None:
+    if changes.workspace is None:
         return None
     try:
-        target = _open_target(found.workspace.base, None, cache)
-        commit, _ = result_commit(found, open_base(found.workspace.base, cache))
+        target = _open_target(changes.workspace.base, None, cache)
+        commit, _ = result_commit(changes, open_base(changes.workspace.base, cache))
         if not target.branch or commit not in target.repo:
             return None
         return ApplyTarget(target.root, target.branch, _lacking(target.repo, target.head, commit)[2])
@@ -98,28 +98,28 @@ async def apply(
         BadInput: the job has not ended or has no result, or the merge would touch uncommitted work.
         Unavailable: the job's repository can't be reached.
     """
-    found = await read_job_changes(fleet, job)
-    if running := next((one for one in found.jobs if not one.ended), None):
+    changes = await read_job_changes(fleet, job)
+    if running := next((member for member in changes.jobs if not member.ended), None):
         short = running.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} is still {running.status}", f"Wait for it: convoy watch {short}")
-    if found.workspace is None or not found.own:
-        short = found.latest.job_id[:SHORT_ID]
+    if changes.workspace is None or not changes.own:
+        short = changes.latest.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
-    diff, base = await diff_of(fleet, found, with_binary=False), found.workspace.base
+    diff, base = await diff_of(fleet, changes, with_binary=False), changes.workspace.base
     try:
-        return await asyncio.to_thread(_apply, found, diff, base, directory, fleet.cache, squash)
+        return await asyncio.to_thread(_apply, changes, diff, base, directory, fleet.cache, squash)
     except pygit2.NotFoundError as error:
         reason = "it lacks a part of its history, as a partial clone does"
         raise BadInput("repository", reason, f"Use a full clone, or merge {base.branch} with git") from error
 
 
 def _apply(
-    found: JobChanges, diff: JobDiff, base: Base, directory: Path | None, cache: Path, squash: bool
+    changes: JobChanges, diff: JobDiff, base: Base, directory: Path | None, cache: Path, squash: bool
 ) -> Applied:
     target, source = _open_target(base, directory, cache), open_base(base, cache)
     target.check_idle()
-    commit, notes = result_commit(found, source)
-    repo, head, short = target.repo, target.head, found.latest.job_id[:SHORT_ID]
+    commit, notes = result_commit(changes, source)
+    repo, head, short = target.repo, target.head, changes.latest.job_id[:SHORT_ID]
     if commit not in repo:
         target.fetch(source.repo.path, commit)
     if repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
@@ -128,15 +128,17 @@ def _apply(
     onto = target.branch or "the detached HEAD"
 
     def result(outcome: ApplyOutcome, summary: str, *more: str, conflicts: Sequence[str] = ()) -> Applied:
-        now, all_notes = target.current_commit(), (*found.notes, *more)
-        return Applied(found.latest.job_id, outcome, target.branch, now, tuple(conflicts), summary, all_notes)
+        now, all_notes = target.current_commit(), (*changes.notes, *more)
+        return Applied(
+            changes.latest.job_id, outcome, target.branch, now, tuple(conflicts), summary, all_notes
+        )
 
-    if diff.is_undone and _holds_all(new, found):
-        raise BadInput("job", f"{short} was undone", "Nothing of it is left to apply")
+    if diff.is_undone and _holds_all(new, changes):
+        raise BadInput("job", f"{short} was undone", "Nothing is left to apply")
     if is_applied:
         return result(ApplyOutcome.ALREADY_APPLIED, f"Job {short} was applied to {onto} before", *notes)
-    notes = (*notes, *_other_jobs(new, found), *_commits_of_people(new))
-    title = trailers.one_line(job_title(found.jobs[0]), trailers.MAX_SUBJECT)
+    notes = (*notes, *_other_jobs(new, changes), *_commits_of_people(new))
+    title = trailers.one_line(job_title(changes.jobs[0]), trailers.MAX_SUBJECT)
     if squash:
         conflicts = target.squash(commit, _squash_message(title, commit, new), since)
     else:
@@ -163,7 +165,7 @@ def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget
             raise BadInput("repository", "it is not on this machine", remedy)
         directory = location.path
     if not ((root := find_root(directory.absolute())) / ".git").exists():
-        raise BadInput("repository", f"{directory} is in no working tree of git", remedy)
+        raise BadInput("repository", f"{directory} is not in a git working tree", remedy)
     target = MergeTarget(root, cache)
     if base.commit not in target.repo:
         raise BadInput("repository", f"{root} lacks {base.commit[:12]}, on which the job builds", remedy)
@@ -174,41 +176,55 @@ def _lacking(repo: pygit2.Repository, head: str, commit: str) -> tuple[str | Non
     """Return the result's last squashed commit, its later ones, and whether `head` has their work already."""
     since = _last_squashed(repo, head, commit)
     new = list(walk(repo, commit, [head, *filter(None, [since])]))
-    tasks = [one.task for one in map(trailers.of_commit, new) if one is not None]
+    tasks = [trailer.task for trailer in map(trailers.of_commit, new) if trailer is not None]
     return since, new, not new or is_merged(repo, commit, head, tasks if len(tasks) == len(new) else ())
 
 
 def _last_squashed(repo: pygit2.Repository, head: str, commit: str) -> str | None:
     """Return the newest commit of the result that `head` holds as a squash, or the result itself."""
-    named = {one for own in walk(repo, head, [commit]) for one in _SQUASHED.findall(trailers.text_of(own))}
-    if any(one in repo and contains(repo, one, commit) for one in named):
+    named = {
+        squashed_id
+        for own in walk(repo, head, [commit])
+        for squashed_id in _SQUASHED.findall(trailers.text_of(own))
+    }
+    if any(squashed_id in repo and contains(repo, squashed_id, commit) for squashed_id in named):
         return commit
-    return next((str(one.id) for one in walk(repo, commit, [head]) if str(one.id) in named), None)
+    return next(
+        (str(ancestor.id) for ancestor in walk(repo, commit, [head]) if str(ancestor.id) in named), None
+    )
 
 
-def _holds_all(commits: Sequence[pygit2.Commit], found: JobChanges) -> bool:
+def _holds_all(commits: Sequence[pygit2.Commit], changes: JobChanges) -> bool:
     """Return whether these commits go back to the job's first change."""
-    first = found.own[0]
+    first = changes.own[0]
     named = (trailers.parse(trailers.text_of(commit)) for commit in commits)
-    return any(one and (one.task, one.change) == (first.task_id, first.number) for one in named)
+    return any(
+        trailer and (trailer.task, trailer.change) == (first.task_id, first.number) for trailer in named
+    )
 
 
-def _other_jobs(commits: Sequence[pygit2.Commit], found: JobChanges) -> tuple[str, ...]:
+def _other_jobs(commits: Sequence[pygit2.Commit], changes: JobChanges) -> tuple[str, ...]:
     """Name the other jobs that have changes among these commits."""
-    own = {job.job_id for job in found.jobs}
-    named = (trailers.parse(trailers.text_of(one)) for one in reversed(commits) if len(one.parent_ids) == 1)
+    own = {job.job_id for job in changes.jobs}
+    named = (
+        trailers.parse(trailers.text_of(commit))
+        for commit in reversed(commits)
+        if len(commit.parent_ids) == 1
+    )
     others = list(
-        dict.fromkeys(one.job[:SHORT_ID] for one in named if one and one.job and one.job not in own)
+        dict.fromkeys(
+            trailer.job[:SHORT_ID] for trailer in named if trailer and trailer.job and trailer.job not in own
+        )
     )
     if not others:
         return ()
-    jobs = f"job{'s' * (len(others) > 1)} {first_names(others, NAMED)}"
+    jobs = f"{'jobs' if len(others) > 1 else 'job'} {first_names(others, NAMED)}"
     return (f"The result builds on changes of {jobs}, which come with it",)
 
 
 def _commits_of_people(commits: Sequence[pygit2.Commit]) -> tuple[str, ...]:
     """Name the commits that no agent has made, such as those of the branch on which the job began."""
-    texts = (trailers.text_of(one) for one in reversed(commits) if len(one.parent_ids) == 1)
+    texts = (trailers.text_of(commit) for commit in reversed(commits) if len(commit.parent_ids) == 1)
     subjects = [f"“{first_line(text)}”" for text in texts if trailers.parse(text) is None]
     if not subjects:
         return ()
@@ -218,10 +234,12 @@ def _commits_of_people(commits: Sequence[pygit2.Commit]) -> tuple[str, ...]:
 
 def _squash_message(title: str, commit: str, commits: Sequence[pygit2.Commit]) -> str:
     """Return a message that lists the commits, and keeps the trailers by which later jobs know a squash."""
-    texts = [trailers.text_of(one) for one in reversed(commits)]
+    texts = [trailers.text_of(included) for included in reversed(commits)]
     listed = [f"* {first_line(text)}" for text in texts[:MAX_LISTED]]
     if len(texts) > MAX_LISTED:
         listed.append(f"* and {len(texts) - MAX_LISTED} more")
-    lines = [f"Convoy-Task: {one.task}" for one in map(trailers.parse, texts) if one and one.task]
+    lines = [
+        f"Convoy-Task: {trailer.task}" for trailer in map(trailers.parse, texts) if trailer and trailer.task
+    ]
     lines += [line for text in texts for line in _WEAKENED.findall(text)]
     return "\n".join((title, "", *listed, "", *dict.fromkeys(lines), f"Convoy-Squashed: {commit}", ""))

@@ -3,8 +3,8 @@
 import uuid
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.actions.requests import send_command
-from codeconvoy.orchestrator.fleet.client import SOURCE, user_name, write
+from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_task, task_in
@@ -32,7 +32,6 @@ class Stopped:
 
     @property
     def summary(self) -> str:
-        """A sentence for the user."""
         state, short = self.state, self.state.task.task_id[:SHORT_ID]
         if not self.is_stopped:
             if state.status.is_open or state.status is TaskStatus.DONE:
@@ -53,7 +52,7 @@ async def cancel_task(fleet: Fleet, wanted: str, reason: str = "", *, waits: boo
         waits: wait until it is known whether the task has stopped, or has landed first.
 
     Raises:
-        BadInput: there is no such task, or it is no author's.
+        BadInput: there is no such task, or it is not an author's.
         Unavailable: the orchestrator or the detector does not answer.
     """
     projection = fleet.jobs()

@@ -3,7 +3,7 @@
 import logging
 import uuid
 
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
@@ -22,7 +22,6 @@ logger = logging.getLogger(__name__)
 
 
 async def send_task(fleet: Fleet, task: Task) -> None:
-    """Put a task on its role's queue."""
     await write(fleet, [Outgoing(fleet.topics.tasks(task.role), lane_of(task), fleet.codec.encode(task))])
 
 

@@ -13,14 +13,14 @@ import msgspec
 from opentelemetry.trace import SpanKind
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.requests import ANSWER_SECONDS, request
-from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.actions.send_request import ANSWER_SECONDS, request
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.plan import field_of, globs_of, named_paths, planned_tasks, unplannable
+from codeconvoy.schemas.job.beginning import field_of, globs_of, named_paths, planned_tasks, unplannable
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec, complete
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.roles import Role
@@ -74,8 +74,8 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
     is_listed = not (spec.planner or spec.until)
     tasks = _tasks(spec, selection, source.commit) if is_listed else ()
-    if is_listed and (bad := unplannable(tasks)) is not None:
-        raise bad
+    if is_listed and (error := unplannable(tasks)) is not None:
+        raise error
     files = tuple(file.path for file in selection.files)
     return Preview(
         spec, source.commit, files, selection.absent, selection.skipped, tasks, bool(job.workspace)
@@ -86,8 +86,8 @@ def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Sele
     """Return the job's files. An error about a path names the task that has it."""
     try:
         return choose(named_paths(spec.tasks))
-    except BadInput as bad:
-        raise BadInput(field_of(spec, bad.field), bad.reason, bad.remedy) from bad
+    except BadInput as error:
+        raise BadInput(field_of(spec, error.field), error.reason, error.remedy) from error
 
 
 def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, ...]:
@@ -118,10 +118,10 @@ async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key:
     return job_id
 
 
-async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:
+async def workspace_of(fleet: Fleet, job_preview: Preview, job_id: str) -> str:
     """Return the workspace of a job that was just submitted; empty if the fleet's choice is not known yet."""
-    if looked.names_workspace:
-        return looked.spec.workspace
+    if job_preview.names_workspace:
+        return job_preview.spec.workspace
     try:
         async with asyncio.timeout(CHOICE_SECONDS):
             imported = await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
@@ -129,7 +129,7 @@ async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:
         return ""
     if imported is None:
         return ""
-    return imported.choice.workspace if imported.choice else looked.spec.workspace
+    return imported.choice.workspace if imported.choice else job_preview.spec.workspace
 
 
 async def _is_known(fleet: Fleet, job_id: str) -> bool:

@@ -8,14 +8,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
-from codeconvoy.orchestrator.actions.project.goals import (
+from codeconvoy.orchestrator.actions.project.job_of_goals import (
     Warn,
     check_campaign,
     choose_ref,
     find_start,
     job_of_goals,
 )
-from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import IssueLink, JobSpec, PullRequestSpec
@@ -145,10 +145,10 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
 def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullRequestSpec | None:
     """Return a job's `pull_request`, overridden by the options."""
     names = ("pr_base", "pr_remote", "pr_fork", "allow_ci_changes", "allow_uncommitted")
-    given = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
+    overrides = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
     if known is not None or options.get("pr"):
-        return replace(known or PullRequestSpec(), **given)
-    if given.keys() - {"remote"}:  # the remote also has the issues
+        return replace(known or PullRequestSpec(), **overrides)
+    if overrides.keys() - {"remote"}:  # the remote also has the issues
         raise BadInput("--pr", "it is missing, and other options need it", "Add --pr")
     return None
 

@@ -24,7 +24,7 @@ from codeconvoy.schemas.named_checks import (
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 
 MAX_BYTES = MAX_RECORD_BYTES // 2
-"""Of a job file. A spec must fit a record, beside what else is in it."""
+"""The size limit of a job file. A spec must fit into a record, with the record's other fields."""
 MAX_DEPTH = 20
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 """Half a character can be in no record, a zero byte in no commit."""
@@ -50,19 +50,19 @@ _AS_THEY_ARE = frozenset({"repository", "ref", "branch"})
 def parse(text: bytes) -> JobSpec:
     """The job that YAML text asks for.
 
-    Aliases are refused: a few hundred bytes of them stand for gigabytes.
+    Aliases are refused: a few hundred bytes of them can expand to gigabytes.
 
     Raises:
-        BadInput: it is no YAML or no job; the field says where.
+        BadInput: it is not YAML or not a job; the field is the part that is wrong.
     """
     return as_spec(_yaml(text))
 
 
 def as_spec(raw: object) -> JobSpec:
-    """The job that decoded YAML or JSON stands for.
+    """Convert decoded YAML or JSON to a job.
 
     Raises:
-        BadInput: it is no job; the field is the part that is wrong.
+        BadInput: it is not a job; the field is the part that is wrong.
     """
     if not isinstance(raw, dict):
         raise BadInput("job", "it is not a mapping of fields to values", "Begin with `repository`")
@@ -93,7 +93,9 @@ def _checked(value: Any, field: str, depth: int = 0) -> Any:
             # YAML takes the two halves of a character that JSON escapes for two characters.
             value = value.encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")
         if _UNWRITABLE.search(value):
-            raise BadInput(field or "job", "it holds half a character or a zero byte", "Leave it out")
+            raise BadInput(
+                field or "job", "it contains an unpaired surrogate or a NUL character", "Leave it out"
+            )
         return value if field in _AS_THEY_ARE else unicodedata.normalize("NFC", value)
     if isinstance(value, dict):
         return {
@@ -109,7 +111,7 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     """A remedy for a name that does not exist."""
     names = sorted(known)
     close = difflib.get_close_matches(name, names, 1) or [
-        one for one in names if name and one.startswith(name)
+        candidate for candidate in names if name and candidate.startswith(name)
     ]
     return f"Did you mean {close[0]}?" if close else f"There are: {', '.join(names)}"
 
@@ -123,7 +125,7 @@ class _Loader(yaml.SafeLoader):
             key = self.construct_object(key_node, deep=True)
             line = _line(key_node)
             if not isinstance(key, str):
-                raise BadInput("job", f"{key!r} is no field name (line {line})", "Quote it")
+                raise BadInput("job", f"{key!r} is not a field name (line {line})", "Quote it")
             if key in keys:
                 raise BadInput(key, f"it is given twice (line {line})", "Give it once")
             if comment := _NUMBER_COMMENT.match(_text_after(value_node)):
@@ -148,7 +150,7 @@ def _yaml(text: bytes) -> object:
         ) from error
     except ValueError as error:
         # Such as a date with a 13th month.
-        raise BadInput("job", f"it holds a bad value: {error}", "Quote it") from error
+        raise BadInput("job", f"it contains an invalid value: {error}", "Quote it") from error
 
 
 def _check_events(text: str) -> None:
@@ -181,7 +183,7 @@ def _one_line(error: yaml.YAMLError) -> str:
 
 
 def _explained(raw: dict[str, Any], error: msgspec.ValidationError) -> BadInput:
-    """msgspec's complaint, in the words of the file."""
+    """Reword an error of msgspec in the terms of the job file."""
     text = str(error)
     at = _FIELD.search(text)
     reason = text[: at.start()] if at else text
@@ -238,16 +240,18 @@ def _complaint(raw: dict[str, Any]) -> str:
 
 def _type_at(field: str) -> inspect.Type:
     """The declared type of a field, by its dotted name."""
-    found: inspect.Type = inspect.type_info(JobSpec)
+    field_type: inspect.Type = inspect.type_info(JobSpec)
     for name, index in re.findall(r"([a-z_]+)|(\[)", _KEY.sub("[", field)):
-        if isinstance(found, inspect.DictType):
-            found = found.value_type
+        if isinstance(field_type, inspect.DictType):
+            field_type = field_type.value_type
         elif index:
-            assert isinstance(found, inspect.VarTupleType)
-            found = found.item_type
+            assert isinstance(field_type, inspect.VarTupleType)
+            field_type = field_type.item_type
         else:
-            assert isinstance(found, inspect.StructType)
-            found = next(known.type for known in found.fields if known.name == name)
-        if isinstance(found, inspect.UnionType):
-            found = next(one for one in found.types if not isinstance(one, inspect.NoneType))
-    return found
+            assert isinstance(field_type, inspect.StructType)
+            field_type = next(known.type for known in field_type.fields if known.name == name)
+        if isinstance(field_type, inspect.UnionType):
+            field_type = next(
+                member for member in field_type.types if not isinstance(member, inspect.NoneType)
+            )
+    return field_type

@@ -12,15 +12,14 @@ MAX_GLOBS, MAX_GLOB_CHARS = 200, 500
 
 
 def protect_problems(spec: JobSpec) -> Iterator[BadInput]:
-    """Yield each mistake in a job's `protect`, and each task that contradicts it."""
     if len(spec.protect) > MAX_GLOBS or any(len(glob) > MAX_GLOB_CHARS for glob in spec.protect):
         limit = f"the limit is {MAX_GLOBS} globs of {MAX_GLOB_CHARS} characters"
         yield BadInput("protect", limit, "Name folders instead of their files")
         return
     try:
         compile_globs(spec.protect, "protect")
-    except BadInput as bad:
-        yield bad
+    except BadInput as error:
+        yield error
     for i, task in enumerate(spec.tasks):
         for path in (task.path, *task.also) if task.kind is TaskKind.EDIT else ():
             if path and matches(spec.protect, path):

@@ -63,10 +63,10 @@ class JobMetrics(Collector, Observer[JobState]):
 
         def counter(name: str, text: str, **labels: tuple[str, ...]) -> Counter:
             """Exposes all of these values from the start: `increase` takes no notice of a first one."""
-            made = Counter(f"convoy_{name}", text, list(labels), registry=registry)
+            metric = Counter(f"convoy_{name}", text, list(labels), registry=registry)
             for values in product(*labels.values()) if labels else ():
-                made.labels(*values)
-            return made
+                metric.labels(*values)
+            return metric
 
         self._now = now
         self._open: dict[int, dict[str, _OpenJob]] = {}
@@ -83,10 +83,10 @@ class JobMetrics(Collector, Observer[JobState]):
         self._tasks = counter("tasks", "Tasks that have ended, by role and outcome", role=(), outcome=())
         self._roles: set[str] = set()
         """The roles whose outcomes are exposed."""
-        self._proposals = counter("proposals", "Proposals, by what became of them", outcome=_PROPOSALS)
+        self._proposals = counter("proposals", "Proposals, by outcome", outcome=_PROPOSALS)
         text = "Proposals that edited files which had changed since their snapshot"
         self._conflicts = counter("conflicts", text)
-        text = "Tries to resolve a conflict, by strategy and outcome"
+        text = "Attempts to resolve a conflict, by strategy and outcome"
         outcomes: tuple[str, ...] = ("resolved", "failed")
         self._resolutions = counter("conflict_resolutions", text, strategy=tuple(Strategy), outcome=outcomes)
         text = "Files that had changed after the author of a proposal had read them"
@@ -181,11 +181,11 @@ class JobMetrics(Collector, Observer[JobState]):
         self._conflicts.inc(after.conflicts - before.conflicts)
         self._rejections.inc(after.failed_checks - before.failed_checks)
         self._stale_reads.inc(after.stale_reads - before.stale_reads)
-        for outcome, number in _more(before.proposals, after.proposals):
+        for outcome, number in _increases(before.proposals, after.proposals):
             self._proposals.labels(outcome).inc(number)
-        for strategy, number in _more(before.resolved, after.resolved):
+        for strategy, number in _increases(before.resolved, after.resolved):
             self._resolutions.labels(strategy, "resolved").inc(number)
-        for strategy, number in _more(before.unresolved, after.unresolved):
+        for strategy, number in _increases(before.unresolved, after.unresolved):
             self._resolutions.labels(strategy, "failed").inc(number)
 
     # Gauges -------------------------------------------------------------------------------------
@@ -239,6 +239,6 @@ def _role_of(state: TaskState) -> str:
     return merge_role(state.task.terms, state.merge.merge.strategy) if state.merge else MERGE_ROLE
 
 
-def _more(before: Mapping[str, int], after: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+def _increases(before: Mapping[str, int], after: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     """Return the names whose count has grown, each with its increase."""
     return ((name, n - before.get(name, 0)) for name, n in after.items() if n != before.get(name, 0))

@@ -23,8 +23,8 @@ from codeconvoy.schemas.job_facts import FactPayload, Heartbeat, JobFact, JobSub
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import PRIORITY_HEADER
-from codeconvoy.workers.runtime.bus.limits import key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.record_limits import key_text
 from codeconvoy.workers.runtime.bus.records import decoded
 from codeconvoy.workers.runtime.bus.tracing import TRACEPARENT, Headers, carried, context_in, trace_of
 from codeconvoy.workers.runtime.projection.job_projector import JobConsumer
@@ -82,7 +82,7 @@ class Orchestrator(JobConsumer):
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
         except Unencodable as error:
-            reason = f"its follow-up fits into no record: {error}"
+            reason = f"its follow-up does not fit into a record: {error}"
             return self._answer(command.submission, Refusal(field="text", reason=reason, remedy="Shorten it"))
 
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:

@@ -9,14 +9,15 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Committed, TopicPartition
-from tests.support.fault_world import own_kafka, own_services
-from tests.support.group_members import Listener, Member
+from tests.support.processes.fault_world import own_kafka, own_services
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.group_members import Listener, Member
 
 TOPICS = Topics("restarted", 1)
 AT = TopicPartition(TOPICS.events, 0)
 
 
+@pytest.mark.extended
 def test_a_reader_finds_the_ends_of_logs_at_once(tmp_path: Path) -> None:
     with own_services(tmp_path) as (kafka, _):
 
@@ -45,7 +46,7 @@ def test_a_commit_without_a_broker_ends_and_the_member_keeps_its_partitions(tmp_
         commit = asyncio.ensure_future(member.consumer.commit({AT: Committed(0, "during")}))
         await member.until(commit.done)
         assert isinstance(commit.exception(), Unavailable)
-        await member.until(lambda: member.consumer.is_broker_away)
+        await member.until(lambda: member.consumer.is_broker_down)
         if is_restarted:
             restart = asyncio.ensure_future(asyncio.to_thread(kafka.start))
             await member.until(restart.done)

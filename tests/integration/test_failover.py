@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import repository, tree_of
-from tests.support.llm_server import Asked, Fault, ModelServer, Step, helpful, status
-from tests.support.llm_shapes import Said
-from tests.support.services import erase_prefix
+from tests.support.models.llm_server import Asked, Fault, ModelServer, Step, helpful, status
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.services import erase_prefix
 
 LINE = "# improved"
 CONTENT = '"""A module."""\n\n\ndef one():\n    return 1\n'
@@ -43,7 +43,7 @@ class Fickle:
 class Pair:
     """A fleet of one role, and the servers of its two providers."""
 
-    fleet: Fleet
+    fleet: ProcessFleet
     first: ModelServer
     second: ModelServer
     models: tuple[Fickle, Fickle]
@@ -71,7 +71,9 @@ def pair(kafka: str, redis_server: str, tmp_path: Path) -> Iterator[Pair]:
     keys = {"OPENAI_API_KEY": KEY, "ANTHROPIC_API_KEY": KEY}
     with ModelServer(model=models[0], key=KEY) as first, ModelServer(model=models[1], key=KEY) as second:
         roles = ROLES.format(first=first.url, second=second.url)
-        with Fleet(kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys) as fleet:
+        with ProcessFleet(
+            kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys
+        ) as fleet:
             fleet.share(*CORE, "editor")
             yield Pair(fleet, first, second, models)
     erase_prefix(redis_server, prefix)
@@ -114,4 +116,4 @@ def test_a_refusal_and_made_up_edits_go_to_the_next_and_wrong_keys_end_the_job_a
     assert (len(pair.first.asked), len(pair.second.asked)) == (4, 3), "no retries"
     assert "key is not accepted" in job["reason"]
     log = pair.fleet["editor"].log()
-    assert log.count("does not take our calls") == 1 and KEY not in log
+    assert log.count("refuses calls, failing over") == 1 and KEY not in log

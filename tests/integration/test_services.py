@@ -13,33 +13,33 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
-from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
-from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_broker, choose_redis
-from codeconvoy.orchestrator.hosting.local.services import (
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import (
     LocalKafka,
     LocalRedis,
     kafka_answers,
     redis_answers,
 )
+from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
+from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
+from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_broker, choose_redis
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
 from codeconvoy.workers.llm.proxy.conversation import CountedRequest
-from codeconvoy.workers.llm.safeguards.chain import shared_cells
+from codeconvoy.workers.llm.safeguards.chain import shared_states
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, TopicPartition
-from tests.contract.worlds import read_all
-from tests.support.fleets import until
-from tests.support.group_members import Listener, joined, values
-from tests.support.ports import CLOSED
-from tests.support.services import jar_cache
+from tests.contract.bus_world import read_all
+from tests.support.processes.fleets import until
+from tests.support.servers.ports import CLOSED
+from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.group_members import Listener, joined, values
 
 NOBODY = CLOSED
 IMPORTS = (
     "import os, sys; from pathlib import Path; "
     "from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_redis; "
-    "from codeconvoy.orchestrator.hosting.local.services import LocalKafka; "
+    "from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka; "
     "paths = [Path(path) for path in sys.argv[1:]]"
 )
 
@@ -253,7 +253,7 @@ def test_the_bundled_redis_keeps_only_prompts_and_the_sizes_of_conversations(tmp
         prompt = RedisPrompts(client, "p", KEEP)._key("text", "w", "1")
         client.set(prompt, "asked", ex=3_600)
         client.set("{p:jobs.7:0}", "state")
-        count = shared_cells(client, "p", "counted", CountedRequest, 60)._key("model:1")
+        count = shared_states(client, "p", "counted", CountedRequest, 60)._key("model:1")
         client.set(count, "tokens")
         server.save_prompts()
         server.stop()

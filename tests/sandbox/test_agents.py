@@ -12,6 +12,7 @@ import pytest
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.rounds.others_work import OthersWork
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
@@ -19,10 +20,9 @@ from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.isolation.sandbox.session import Session
-from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork
-from tests.support.checkout_world import CheckoutWorld
-from tests.support.git_repos import git
-from tests.support.task_world import a_task
+from tests.support.samples.git_repos import git
+from tests.support.worlds.checkout_world import CheckoutWorld
+from tests.support.worlds.task_world import a_task
 
 MIB = 1024**2
 LIMITS = Limits(wall_seconds=120, disk_bytes=64 * MIB, files=3_000)
@@ -192,7 +192,7 @@ def test_no_edit_is_lost_while_both_sides_write(tmp_path: Path) -> None:
                 assert (one.checkout.path / "a.txt").read_bytes().startswith(b"mine %d\n" % number)
             lines[0] = b"mine 25\n"
             assert (await one.checkout.move_to(25)).snapshot == 25
-            made = (await others.reconcile(await one.checkout.collect())).made
+            made = (await others.reconcile(await one.checkout.collect())).collected
             assert {edit.path: edit.content for edit in made.edits} == {"a.txt": b"".join(lines)}
 
     asyncio.run(check())

@@ -7,15 +7,15 @@ import pytest
 
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from tests.support.preparing import Project
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.preparing import Project
 
 STAGED = "git diff --cached --name-only --diff-filter=d -z | xargs -0r"
 FORMAT = f"{STAGED} sed -i 's/ *$//' --"

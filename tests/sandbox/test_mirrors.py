@@ -18,8 +18,8 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.ecosystems.mirrors import Mirror, WebOrigin, basic_login
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
-from tests.support.preparing import Project, plant
-from tests.support.registry import LOGIN, PASSWORD, WHEEL, wheel
+from tests.support.servers.registry import LOGIN, PASSWORD, WHEEL, wheel
+from tests.support.worlds.preparing import Project, plant
 
 GET = f"{sys.executable} -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().decode())'"
 POM = "<project><modelVersion>4.0.0</modelVersion>{}<packaging>pom</packaging></project>"
@@ -209,7 +209,7 @@ def test_logins_are_found_where_each_tool_keeps_them(tmp_path, files, variables)
 def test_malformed_settings_are_reported_without_their_text(tmp_path):
     plant(tmp_path, {".pip/pip.conf": PASSWORD})
     [problem] = find_toolchains({"HOME": str(tmp_path)}).problems
-    assert "pip.conf" in problem and PASSWORD not in problem
+    assert "pip.conf" in problem.cause and PASSWORD not in str(problem)
 
 
 def test_the_settings_of_an_installation_are_read(tmp_path):

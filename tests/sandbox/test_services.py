@@ -16,13 +16,13 @@ from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.isolation.services import running as services_module
-from codeconvoy.workers.isolation.services.presets import MAX_SERVICES
+from codeconvoy.workers.isolation.services.ready_made import MAX_SERVICES
 from codeconvoy.workers.isolation.services.running import SandboxServices
 from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox
-from tests.support.sandboxed import run_sandboxed
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.sandboxed import run_sandboxed
 
 LIMITS = replace(FOR_CHECKOUTS, wall_seconds=WAIT_SECONDS)
 UNTIL_STOPPED = ServiceSpec(

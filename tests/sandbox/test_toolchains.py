@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.admin.operations.sandbox_view import describe_view
+from codeconvoy.orchestrator.admin.operations.doctor import describe_view
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.isolation.toolchains import toolchains
-from tests.support.preparing import Project, plant
+from tests.support.worlds.preparing import Project, plant
 
 SECRET = "canary-4711"
 FILES = {"src/shop.py": b"print('base')\n", "bin/task": b"echo base\n"}
@@ -181,7 +181,7 @@ def test_settings_add_paths_and_variables(project, monkeypatch):
         settings={"paths": given.paths, "variables": given.variables}, SDK=f"{project.home}/sdk", OTHER="x"
     )
     assert project.check("echo $(cat $SDK/data) $MODE $OTHER") == "found test"
-    assert "absent' does not exist" in project.preparations.policy.toolchains.problems[0]
+    assert "absent' does not exist" in project.preparations.policy.toolchains.problems[0].cause
 
 
 @pytest.mark.parametrize(

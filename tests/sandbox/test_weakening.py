@@ -18,18 +18,18 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from tests.support.coding_agents import installed_agents
-from tests.support.git_repos import git, repository
-from tests.support.git_world import GitWorld
-from tests.support.services import jar_cache
-from tests.support.weakening_cases import GO, PYTEST, VITEST
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.samples.git_repos import git, repository
+from tests.support.samples.weakening_cases import GO, PYTEST, VITEST
+from tests.support.servers.services import jar_cache
+from tests.support.worlds.git_world import GitWorld
 
 
 class Shop:
@@ -95,12 +95,13 @@ def entry(content):
 
 
 def cases(kind):
-    projects = {"pytest": (PYTEST, ()), "vitest": (VITEST, pytest.mark.node), "go": (GO, pytest.mark.go)}
-    return [
-        pytest.param(project, *case, id=f"{runner}: {name}", marks=marks)
-        for runner, (project, marks) in projects.items()
-        for name, case in getattr(project, kind).items()
-    ]
+    projects = {"pytest": (PYTEST, []), "vitest": (VITEST, [pytest.mark.node]), "go": (GO, [pytest.mark.go])}
+    variants = []
+    for runner, (project, needs) in projects.items():
+        for index, (name, case) in enumerate(getattr(project, kind).items()):
+            marks = needs if index < 3 else [*needs, pytest.mark.extended]
+            variants.append(pytest.param(project, *case, id=f"{runner}: {name}", marks=marks))
+    return variants
 
 
 @pytest.mark.parametrize(("project", "script", "findings"), cases("cheats"))

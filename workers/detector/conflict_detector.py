@@ -25,7 +25,7 @@ from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import ReadAhead
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted
-from codeconvoy.workers.runtime.projection import workspace_fields
+from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
 logger = logging.getLogger(__name__)
@@ -61,7 +61,7 @@ class Detector(FoldConsumer[Workspace]):
 
     @override
     def wait(self, state: Workspace) -> int | None:
-        """Deadlines are the orchestrator's."""
+        """Return None: the orchestrator watches all deadlines."""
         return None
 
     @override
@@ -79,8 +79,8 @@ class Detector(FoldConsumer[Workspace]):
             outputs += self._task(task)
         return after, outputs
 
-    # A record may hold names so long that what follows from it fits into no record. That is left out, by
-    # every replica alike: an answer is asked for again, and given in short.
+    # A record may hold names so long that its outputs don't fit into a record. Every replica drops those
+    # alike. An answer is shortened instead, because it would be requested again.
 
     def _events(self, events: Iterator[Event]) -> Iterator[Outgoing]:
         for event in events:
@@ -88,13 +88,13 @@ class Detector(FoldConsumer[Workspace]):
             try:
                 yield Outgoing(self._topics.events, key, self._codec.encode(event))
             except Unencodable as error:
-                logger.error("left out %s about %.200a: %s", event.event_type, key, error)
+                logger.error("dropped event %s for %.200a: %s", event.event_type, key, error)
 
     def _fact(self, fact: JobFact) -> list[Outgoing]:
         try:
             value = self._codec.encode(fact)
         except TooLarge as error:
-            logger.error("shortened %s to job %s: %s", type(fact.payload).__name__, fact.job_id, error)
+            logger.error("shortened %s for job %s: %s", type(fact.payload).__name__, fact.job_id, error)
             value = self._codec.encode(shortened(fact))
         return [Outgoing(self._topics.jobs, fact.job_id, value)]
 
@@ -102,5 +102,5 @@ class Detector(FoldConsumer[Workspace]):
         try:
             return [Outgoing(self._topics.tasks(task.role), lane_of(task), self._codec.encode(task))]
         except (Unencodable, BadInput) as error:
-            logger.error("left out the merge of task %s: %s", task.task_id, error)
+            logger.error("dropped merge task %s: %s", task.task_id, error)
             return []

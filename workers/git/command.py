@@ -109,7 +109,7 @@ def git(
         repository: the git directory.
         arguments: the subcommand and what follows; the caller puts `--` before what a user gave.
         deadline: seconds until the command and all of its children are killed.
-        given: what it reads from its standard input.
+        given: its standard input.
         further: extra environment variables.
         config: settings for this command, as for `git -c`.
         with_errors: append its standard error, which has the lines that a remote has sent.
@@ -179,7 +179,6 @@ def _has_ssh_command(repository: Path | None, directory: Path | None, deadline: 
 
 @contextmanager
 def scratch_repository() -> Iterator[Path]:
-    """Create an empty bare repository, without hooks or settings, and remove it afterwards."""
     with TemporaryDirectory(prefix="convoy-git-") as name:
         git(None, ["init", "--quiet", "--bare", "--template=", "--", name])
         yield Path(name)
@@ -192,8 +191,8 @@ def default_branch(url: str) -> str:
         GitFailed, Unavailable: as `remote_refs`.
     """
     listed = git(_NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], deadline=_LS_REMOTE_SECONDS)
-    found = re.search(r"(?m)^ref: (\S+)\tHEAD$", listed)
-    return found[1] if found else ""
+    match = re.search(r"(?m)^ref: (\S+)\tHEAD$", listed)
+    return match[1] if match else ""
 
 
 def remote_refs(url: str) -> dict[str, str]:

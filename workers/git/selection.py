@@ -122,7 +122,7 @@ def match(
             hits = {path for path in files if spec.match_file(path)}
         if not hits and files:
             raise BadInput(f"files[{i}]", f"{glob!r} matches no file", "Check it against `git ls-files`")
-        kept = {path for path in hits if not any(one.match_file(path) for one in unwanted)}
+        kept = {path for path in hits if not any(pattern.match_file(path) for pattern in unwanted)}
         if literal in kept:
             named[literal] = f"files[{i}]"
         matched |= kept
@@ -130,7 +130,7 @@ def match(
         raise BadInput("exclude", "it excludes every file that the globs match", "Narrow it")
     wanted = dict.fromkeys(matched, "") | named
     if len(wanted) > MAX_FILES_PER_JOB:
-        reason = f"{len(wanted)} files are more than {MAX_FILES_PER_JOB}"
+        reason = f"{len(wanted)} files are selected, more than {MAX_FILES_PER_JOB}"
         raise BadInput("files", reason, "Narrow the globs, or make several jobs of it")
     return dict(sorted(wanted.items()))
 
@@ -144,7 +144,7 @@ def inspect(files: Files, wanted: Mapping[str, str], read: Read, attributes: Att
     Raises:
         BadInput: a named file can't be edited.
     """
-    found: list[SourceFile] = []
+    selected: list[SourceFile] = []
     absent: list[str] = []
     skipped: list[Skipped] = []
     for path, field in wanted.items():
@@ -156,12 +156,12 @@ def inspect(files: Files, wanted: Mapping[str, str], read: Read, attributes: Att
                 absent.append(path)
             else:
                 _check_entry(path, entry)
-                found.append(SourceFile(path, _checked(read(path)), entry.mode is Mode.EXECUTABLE))
+                selected.append(SourceFile(path, _checked(read(path)), entry.mode is Mode.EXECUTABLE))
         except Unfit as unfit:
             if field:
                 raise BadInput(field, f"{path!a} {unfit}", _REMEDY) from unfit
             skipped.append(Skipped(printable(path), str(unfit)))
-    return Selection(tuple(found), tuple(absent), tuple(skipped[:MAX_SKIPPED]))
+    return Selection(tuple(selected), tuple(absent), tuple(skipped[:MAX_SKIPPED]))
 
 
 def check_selected(selection: Selection) -> None:
@@ -207,8 +207,8 @@ def _check_entry(path: str, entry: Entry) -> None:
     try:
         if normalise(path) != path:
             raise Unfit("is not spelled in a way that is safe everywhere")
-    except BadInput as bad:
-        raise Unfit(f"is not a safe path ({bad.reason})") from bad
+    except BadInput as error:
+        raise Unfit(f"is not a safe path ({error.reason})") from error
 
 
 def _check_filter(path: str, attributes: Attributes) -> None:
@@ -227,9 +227,9 @@ def _checked(content: bytes) -> bytes:
 
 
 def _check_creatable(path: str, files: Files) -> None:
-    """A path can be made only if nothing else is in its way, and it is no glob."""
+    """Check that nothing is in the way of a new path, and that it is not a glob."""
     if "*" in path or "?" in path:
-        raise Unfit("names no file, and globs belong into `files`")
+        raise Unfit("names no file, and globs belong in `files`")
     parts = path.split("/")
     for depth in range(1, len(parts)):
         if (above := "/".join(parts[:depth])) in files:

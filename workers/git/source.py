@@ -106,7 +106,7 @@ def locate(repository: str) -> Local | Remote:
         if _SCP_LIKE.match(repository) and not os.path.exists(repository):
             if _WINDOWS.match(repository):
                 remedy = "Give its path on the machine of the git workers, such as /mnt/c/code"
-                raise BadInput("repository", f"{repository!r} is a path of Windows", remedy)
+                raise BadInput("repository", f"{repository!r} is a Windows path", remedy)
             return Remote(repository)
         return Local(Path(os.path.expanduser(repository)))
     parts = _split_url(repository)
@@ -114,7 +114,7 @@ def locate(repository: str) -> Local | Remote:
         # Taken as a path: a fetch or push between local repositories would run the target's hooks.
         return Local(Path(unquote(parts.path)))
     if scheme.lower() not in _SCHEMES:
-        raise BadInput("repository", f"{scheme}:// is not a scheme that is used here", _use_schemes())
+        raise BadInput("repository", f"{scheme}:// is not a supported scheme", _use_schemes())
     if not parts.hostname or parts.hostname.startswith("-"):
         raise BadInput("repository", "the URL names no host", _use_schemes())
     if parts.password is not None or PATTERN_REDACTOR(repository) != repository:
@@ -165,7 +165,7 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
         repo, commit = _open_mirror(location.url, ref, cache)
         opened = repo
     if commit is None:
-        raise BadInput("ref", f"{ref!r} is no commit of this repository", _similar(repo, ref))
+        raise BadInput("ref", f"{ref!r} is not a commit of this repository", _similar(repo, ref))
     return Source(repo, commit, location, opened)
 
 
@@ -185,11 +185,11 @@ def ref_name(source: Source, ref: str) -> str:
     """
     if ref in ("HEAD", "@"):
         ref = _head_name(source)
-    found = _lookup(source.repo, ref)
-    if found is None:
+    reference = _lookup(source.repo, ref)
+    if reference is None:
         return ref
-    short = _lookup(source.repo, found.shorthand)  # a tag of the same name comes first
-    return found.shorthand if short is not None and short.name == found.name else found.name
+    short = _lookup(source.repo, reference.shorthand)  # a tag of the same name comes first
+    return reference.shorthand if short is not None and short.name == reference.name else reference.name
 
 
 def _head_name(source: Source) -> str:
@@ -210,7 +210,7 @@ def _lookup(repo: pygit2.Repository, ref: str) -> pygit2.Reference | None:
 
 
 def ref_tip(source: Source, ref: str) -> str | None:
-    """Return the commit that a ref names now; None: there is none any more."""
+    """Return the commit that a ref names now; None if the ref is gone."""
     return _resolve(source.opened, ref)
 
 
@@ -218,7 +218,7 @@ def refresh(source: Source) -> None:
     """Bring the mirror of a URL up to date; a local repository always is.
 
     Raises:
-        BadInput: the remote is no repository any more.
+        BadInput: the remote is no longer a repository.
         Unavailable: the remote can't be reached.
     """
     if isinstance(source.location, Remote):
@@ -320,13 +320,13 @@ def _around(path: Path, reason: str) -> Path | None:
         raise unread
     try:
         inside = pygit2.discover_repository(str(path))
-        found = pygit2.Repository(inside) if inside else None
+        repo = pygit2.Repository(inside) if inside else None
     except (pygit2.GitError, KeyError, ValueError) as error:
         unread = unread_format(str(error))
         if unread is not None:
             raise unread from error
         return None
-    return Path(found.workdir or found.path) if found else None
+    return Path(repo.workdir or repo.path) if repo else None
 
 
 def unread_format(reason: str) -> BadInput | None:
@@ -334,16 +334,15 @@ def unread_format(reason: str) -> BadInput | None:
     if _OBJECT_FORMAT.search(reason):
         remedy = "Copy it into a SHA-1 one: git fast-export --all | git -C NEW fast-import"
         return BadInput("repository", "its object format is SHA-256, which can't be read", remedy)
-    found = _EXTENSION.search(reason)
-    if found is None:
+    match = _EXTENSION.search(reason)
+    if match is None:
         return None
-    extension = (found[1] or found[2]).lower()
+    extension = (match[1] or match[2]).lower()
     what, remedy = _FORMATS.get(extension, (f"it uses git's extension {extension!a}", _CLONE))
     return BadInput("repository", f"{what}, which can't be read", remedy)
 
 
 def mirror_of(url: str, cache: Path) -> Path:
-    """Return the directory in which a URL is mirrored."""
     return cache / "git" / f"{sha256(url.encode()).hexdigest()[:24]}.git"
 
 

@@ -90,7 +90,7 @@ class Receiver(Protocol):
         ...
 
     async def send(self, content: bytes) -> None:
-        """Send a part of the body. What a program that is gone would have got is dropped."""
+        """Send a part of the body. It is dropped if the caller has disconnected."""
         ...
 
     async def end(self) -> None:
@@ -219,7 +219,7 @@ class Failure(StrEnum):
     CONNECTION = "connection"
     """Refused, cut, or not reachable."""
     GARBLED = "garbled"
-    """The response is no valid reply of the server's API, or may be incomplete."""
+    """The response is not a valid reply of the server's API, or may be incomplete."""
     INTERRUPTED = "interrupted"
     """The reply began, and was not completed."""
 
@@ -234,8 +234,9 @@ class CallFailed(AgentError):
     def __init__(
         self,
         failure: Failure,
-        reason: str,
+        cause: str,
         *,
+        server: str = "",
         status: int = 0,
         code: str = "",
         retry_after: float | None = None,
@@ -244,12 +245,12 @@ class CallFailed(AgentError):
         refused: frozenset[str] = frozenset(),
         at_once: int = 0,
     ) -> None:
-        super().__init__(whole_characters(reason), retryable=failure not in FINAL)
-        self.failure = failure
+        self.failure, self.server, self.cause = failure, server, whole_characters(cause)
+        super().__init__(f"{server}: {self.cause}" if server else self.cause, retryable=failure not in FINAL)
         self.status = status
         """The HTTP status; 0 where there was none."""
         self.code = code
-        """The server's own word for the error, where it has one."""
+        """The server's own error code, if it has one."""
         self.retry_after = retry_after
         """Seconds that the server asked to wait; None if it gave no time."""
         self.is_sent = is_sent
@@ -266,21 +267,16 @@ class CallFailed(AgentError):
     def __str__(self) -> str:
         return self.reason
 
-    @property
-    def server(self) -> str:
-        """The server, which the reason begins with."""
-        return self.reason.partition(": ")[0]
-
-    @property
-    def cause(self) -> str:
-        """The reason without the server."""
-        return self.reason.partition(": ")[2] or self.reason
+    def append(self, text: str) -> None:
+        """Add text to the end of the cause."""
+        self.cause += text
+        self.reason += text
 
 
 class ModelUnavailable(Unavailable):
-    """No call can be made now: a breaker is open, a line too long, the account over its rate.
+    """No call can be made now: a breaker is open, the queue is too long, or the account is over its rate.
 
-    The next provider is asked; where there is none the task waits, without using up an attempt.
+    The next provider is tried. If there is none, the task waits without using up an attempt.
     """
 
     def __init__(self, service: str, reason: str, remedy: str, *, retry_within: float | None = None) -> None:
@@ -302,9 +298,7 @@ class Provider(Protocol):
         """
         ...
 
-    async def close(self) -> None:
-        """Give up the connections."""
-        ...
+    async def close(self) -> None: ...
 
 
 def host_of(base_url: str) -> str:
@@ -320,13 +314,13 @@ def server_of(role: Role) -> str:
 
 def fingerprint(provider: str, request: Call) -> str:
     """Hex SHA-256 over provider, model, messages and parameters: equal for equal prompts."""
-    said: tuple[str, object] = (provider, request.forwarded and request.forwarded.identity)
+    identity: tuple[str, object] = (provider, request.forwarded and request.forwarded.identity)
     if request.forwarded is None:
         plain = replace(request, deadline_seconds=0.0, origin=None, meter=None, left_out=frozenset())
         fields = msgspec.to_builtins(replace(plain, partial=None))
         del fields["partial"]  # stored fingerprints were made without it
-        said = (provider, fields)
-    return hashlib.sha256(msgspec.json.encode(said, order="sorted")).hexdigest()
+        identity = (provider, fields)
+    return hashlib.sha256(msgspec.json.encode(identity, order="sorted")).hexdigest()
 
 
 def input_tokens(request: Call) -> int:
@@ -355,13 +349,13 @@ def reply_of(
 
     Args:
         provider: named in the usage.
-        request: what was asked.
-        text: what came back.
+        request: the call that was made.
+        text: the text of the reply.
         stop: why it ended; `FINISHED` without any text becomes `EMPTY`.
         counted: input tokens (including cached ones), cached tokens and output tokens, as the server reported
             them. Missing or impossible counts are estimated.
         request_id: the server's own, if any.
-        written: of the tokens in, what the server put into its cache.
+        written: the input tokens that the server has written to its cache.
     """
     text = whole_characters(text)
     reported = valid_tokens(*counted, written) if counted else None

@@ -37,7 +37,7 @@ class _Category(msgspec.Struct):
 
 
 class _Linter(msgspec.Struct):
-    """One of `ruff linter`; where its own prefix is empty, its categories have one each."""
+    """An entry of `ruff linter`. If its prefix is empty, each of its categories has one."""
 
     prefix: str
     categories: tuple[_Category, ...] = ()
@@ -66,8 +66,8 @@ def check_codemod(role: Role) -> None:
         if family == "ruff":
             _check_codes(f"{field}.rules", codes, target)
     except OSError as error:
-        reason = f"ruff can't be asked about its options: {error}"
-        remedy = "See that `ruff --version` works in the environment of this process"
+        reason = f"ruff can't be run to check the options: {error}"
+        remedy = "Check that `ruff --version` works in the environment of this process"
         raise BadInput(f"roles.{role.name}.provider", reason, remedy) from error
 
 
@@ -76,22 +76,22 @@ def _check_target(field: str, target: str) -> None:
     if refusal:
         known = re.search(r"\[possible values: ([^\]]+)\]", refusal)
         remedy = f"Use one of: {known[1]}" if known else f"Write it as ruff does, such as {DEFAULT_TARGET}"
-        raise BadInput(field, f"{target!r} is no version of Python that ruff knows", remedy)
+        raise BadInput(field, f"{target!r} is not a Python version that ruff knows", remedy)
 
 
 def _check_codes(field: str, codes: str, target: str) -> None:
     # A code that begins with a dash would be an argument of its own.
     odd = [code for code in codes.split(",") if not re.fullmatch(r"\w[\w-]*", code)]
     if odd:
-        reason = f"{odd[0]!r} is no rule's code"
+        reason = f"{odd[0]!r} is not a rule code"
         raise BadInput(field, reason, "Separate codes by commas, without spaces: ruff:UP,I")
     refusal = _refusal(codes, target)
     if refusal:
-        says = (
+        cause = (
             refusal.splitlines()[-1].strip().removeprefix("Cause: ").partition(" in `select`")[0].rstrip(".")
         )
         remedy = f"Use codes of ruff's rules, or what they begin with: {', '.join(('ALL', *_prefixes()))}"
-        raise BadInput(field, f"ruff does not take {codes!r}: {says}", remedy)
+        raise BadInput(field, f"ruff does not accept {codes!r}: {cause}", remedy)
 
 
 @lru_cache(maxsize=1_000)
@@ -113,5 +113,8 @@ def _prefixes() -> list[str]:
         linters = decoding.from_json(listed, type=tuple[_Linter, ...])
     except msgspec.MsgspecError:
         return []
-    found = ((one.prefix,) if one.prefix else (part.prefix for part in one.categories) for one in linters)
-    return sorted(prefix for prefixes in found for prefix in prefixes)
+    groups = (
+        (linter.prefix,) if linter.prefix else (part.prefix for part in linter.categories)
+        for linter in linters
+    )
+    return sorted(prefix for prefixes in groups for prefix in prefixes)

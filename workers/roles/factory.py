@@ -1,13 +1,13 @@
 """Makes the agent of a role from its provider.
 
-Everything that can be known to be wrong with a role is said here, before its first task: an unknown
-provider or option, a missing model, a missing key.
+Mistakes in a role are reported here, before its first task: an unknown provider or option, a missing model or
+a missing key.
 """
 
 import re
 import shlex
 import shutil
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from importlib.metadata import entry_points
@@ -16,9 +16,6 @@ from typing import TYPE_CHECKING, Any
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.codemod.agents import make_agent as codemod_agent
-from codeconvoy.workers.agents.coding.program import OWN_OPTIONS, AgentProgram, model_of, program_of
-from codeconvoy.workers.agents.coding.program_check import check_program
-from codeconvoy.workers.agents.coding.subscriptions import subscription_of
 from codeconvoy.workers.agents.command_agent import CommandAgent
 from codeconvoy.workers.agents.contract import Agent
 from codeconvoy.workers.agents.model.agent import ModelAgent, ignore_flaw, ignore_prompt
@@ -26,10 +23,13 @@ from codeconvoy.workers.agents.model.edit_format import EditFlaw
 from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent, ignore_switch
 from codeconvoy.workers.agents.model.repo_map import repo_map
 from codeconvoy.workers.agents.validators import Validator
+from codeconvoy.workers.coding.programs.program import OWN_OPTIONS, AgentProgram, model_of, program_of
+from codeconvoy.workers.coding.programs.program_check import check_program
+from codeconvoy.workers.coding.programs.subscriptions import subscription_of
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, server_of
-from codeconvoy.workers.llm.providers.servers import VERSIONS, ServerAccess, access_of, url_of
+from codeconvoy.workers.llm.providers.servers import VERSIONS, MissingKey, ServerAccess, access_of, url_of
 from codeconvoy.workers.llm.safeguards.chain import Switch
 from codeconvoy.workers.roles.codemod_check import check_codemod
 
@@ -49,7 +49,7 @@ Wrap = Callable[[Role, Provider], Provider]
 
 
 def bare(role: Role, provider: Provider) -> Provider:
-    """Return the provider with nothing around it."""
+    """Return the provider without safeguards."""
     return provider
 
 
@@ -72,13 +72,13 @@ def make_agent(
         BadInput: the role can't be done as it is declared; names the field and the remedy.
     """
     choices: list[Choice] = []
-    for place, one in role.by_provider():
-        name = server_of(one)
+    for place, entry in role.by_provider():
+        name = server_of(entry)
         if name in (choice.name for choice in choices):
-            raise BadInput(place, f"{name} is asked before this already", "Name each provider and model once")
+            raise BadInput(place, f"{name} is already listed earlier", "Name each provider and model once")
         with _naming_field(role, place):
-            agent = _agent(one, credentials, wrap, count, measure)
-        choices.append(Choice(name, one.provider, one.model, agent))
+            agent = _agent(entry, credentials, wrap, count, measure)
+        choices.append(Choice(name, entry.provider, entry.model, agent))
     return FailoverAgent(choices, switched) if len(choices) > 1 else choices[0].agent
 
 
@@ -118,8 +118,8 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
 
 
 def _check_supported(role: Role, program: str) -> None:
-    if refusal := role.options.get("unsupported"):  # see `Account`
-        setting, _, remedy = refusal.rpartition("\n")
+    if setting := role.options.get("unsupported"):  # see `Account`
+        remedy = role.options.get("remedy", "Remove that setting")
         reason = f"the worker can't reach the model as {program} does: it is set up by {setting}"
         raise BadInput(f"roles.{role.name}.options.base_url", reason, remedy)
 
@@ -135,11 +135,13 @@ def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
         return ServerAccess(url_of(program_of(role).model))
     try:
         return access_of(model, credentials)
-    except BadInput as bad:
+    except MissingKey as error:
         login = program_of(role).preset.login
-        if login is None or "key" in role.options or not bad.reason.startswith("there is no key"):
+        if login is None or "key" in role.options:
             raise
-        raise BadInput(bad.field, bad.reason, f"{bad.remedy}. With a subscription, {login.remedy}") from bad
+        raise BadInput(
+            error.field, error.reason, f"{error.remedy}. With a subscription, {login.remedy}"
+        ) from error
 
 
 def check_declared(role: Role, credentials: Credentials) -> None:
@@ -148,22 +150,22 @@ def check_declared(role: Role, credentials: Credentials) -> None:
     Raises:
         BadInput: it can't.
     """
-    for place, one in role.by_provider():
+    for place, choice in role.by_provider():
         with _naming_field(role, place):
-            match one.provider:
+            match choice.provider:
                 case "openai":
-                    _access(one, credentials, _OPENAI_OPTIONS)
+                    _access(choice, credentials, _OPENAI_OPTIONS)
                 case "anthropic":
-                    _access(one, credentials, _MODEL_OPTIONS)
+                    _access(choice, credentials, _MODEL_OPTIONS)
                 case "command":
-                    _check_options(one, _COMMAND_OPTIONS)
-                    _argv(one)
+                    _check_options(choice, _COMMAND_OPTIONS)
+                    _argv(choice)
                 case "codemod":
-                    _codemod(one)
+                    _codemod(choice)
                 case "agent":
                     coding_agent(role, credentials)
                 case "":
-                    _installed(one, credentials)
+                    _installed(choice, credentials)
 
 
 def open_provider(role: Role, credentials: Credentials) -> "OpenAIProvider | AnthropicProvider":
@@ -175,17 +177,28 @@ def open_provider(role: Role, credentials: Credentials) -> "OpenAIProvider | Ant
     return _openai(role, credentials) if role.provider == "openai" else _anthropic(role, credentials)
 
 
+class _UnsetField(BadInput):
+    def __init__(self, role: Role, name: str, reason: str, choices: Collection[str] = ()) -> None:
+        self._name, self._choices = name, choices
+        place = f"roles.{role.name}"
+        super().__init__(f"{place}.{name}", reason, self.remedy_in(f"[{place}] or [defaults]"))
+
+    def remedy_in(self, tables: str) -> str:
+        remedy = f"Set {self._name} under {tables} in the roles file"
+        return f"{remedy}: {', '.join(self._choices)}" if self._choices else remedy
+
+
 @contextmanager
 def _naming_field(role: Role, place: str) -> Iterator[None]:
     """Name the field of the provider that is meant."""
     own = f"roles.{role.name}"
     try:
         yield
-    except BadInput as bad:
+    except BadInput as error:
         if place == own:
             raise
-        remedy = bad.remedy.replace(f"[{own}] or [defaults]", f"[[{own}.next]]")
-        raise BadInput(f"{place}{bad.field.removeprefix(own)}", bad.reason, remedy) from bad
+        remedy = error.remedy_in(f"[[{own}.next]]") if isinstance(error, _UnsetField) else error.remedy
+        raise BadInput(f"{place}{error.field.removeprefix(own)}", error.reason, remedy) from error
 
 
 def _agent(
@@ -211,8 +224,8 @@ def _agent(
 
 def map_tokens(role: Role) -> int:
     """Return the tokens that the repository's map may take in a role's prompts; 0 if it is shown no map."""
-    models = (one for _, one in role.by_provider() if one.provider in MODEL_PROVIDERS)
-    return max((repo_map.budget(one.options) for one in models), default=0)
+    models = (choice for _, choice in role.by_provider() if choice.provider in MODEL_PROVIDERS)
+    return max((repo_map.budget(choice.options) for choice in models), default=0)
 
 
 _TEXT = (r".+", "Give it a value, or leave it out")
@@ -274,7 +287,7 @@ def _check_options(role: Role, known: Mapping[str, tuple[str, str]]) -> None:
             options = ", ".join(sorted(known.keys() - {"cloud"}))
             raise BadInput(
                 field,
-                f"{name!r} is no option of the provider {role.provider!r}",
+                f"{name!r} is not an option of the provider {role.provider!r}",
                 f"Its options are: {options}",
             )
         pattern, remedy = known[name]
@@ -321,13 +334,12 @@ def _idle_seconds(role: Role) -> float:
 
 
 def _access(role: Role, credentials: Credentials, known: Mapping[str, tuple[str, str]]) -> ServerAccess:
-    """Return how the server of a model's role is reached, once its options and model are there."""
+    """Validate the options and model of a role, and return how its server is reached."""
     _check_supported(role, "Claude Code")
     _check_options(role, known)
     check_prices(role)
     if not role.model:
-        remedy = f"Set model under [roles.{role.name}] or [defaults] in the roles file"
-        raise BadInput(f"roles.{role.name}.model", f"the provider {role.provider!r} needs a model", remedy)
+        raise _UnsetField(role, "model", f"the provider {role.provider!r} needs a model")
     access = access_of(role, credentials)
     cloud = access.cloud
     is_aws = cloud and cloud.platform.is_aws and role.options["base_url"] == cloud.address(cloud.region)
@@ -362,8 +374,7 @@ def _installed(role: Role, credentials: Credentials) -> Agent:
     """Return an agent of a provider that an installed package brings."""
     field = f"roles.{role.name}.provider"
     if not role.provider:
-        remedy = f"Set provider under [roles.{role.name}] or [defaults] in the roles file"
-        raise BadInput(field, "no provider is set", f"{remedy}: {', '.join(BUILTIN_PROVIDERS)}")
+        raise _UnsetField(role, "provider", "no provider is set", BUILTIN_PROVIDERS)
     agent: Agent = _load(PROVIDERS_GROUP, role.provider, field)(role, credentials)
     return agent
 
@@ -373,7 +384,7 @@ def _load(group: str, name: str, field: str) -> Callable[..., Any]:
     points = entry_points(group=group)
     if name not in points.names:
         known = ", ".join((*(BUILTIN_PROVIDERS if group == PROVIDERS_GROUP else ()), *sorted(points.names)))
-        raise BadInput(field, f"{name!r} is not known", f"Known are: {known or 'none'}")
+        raise BadInput(field, f"{name!r} is not known", f"Available: {known or 'none'}")
     try:
         loaded: Callable[..., Any] = points[name].load()
     except Exception as error:

@@ -1,7 +1,7 @@
 """Checks at startup that the servers of a role know its keys and models.
 
-Asked once, at start, so that a wrong key or a model that does not exist is said before the first task. An
-outage is none of the two, and neither is a server that has no such endpoint: those are only noted.
+A wrong key or an unknown model is thus reported before the first task. An outage, or a server without such an
+endpoint, only gives a note.
 """
 
 import asyncio
@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.coding.programs.program import model_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure, key_variable, server_of
 from codeconvoy.workers.llm.providers.model_lookup import look_up
-from codeconvoy.workers.llm.providers.server_auth import NO_CREDENTIALS
+from codeconvoy.workers.llm.providers.server_auth import NoCredentials
 from codeconvoy.workers.llm.providers.servers import access_of
 
 SECONDS = 5.0
@@ -40,11 +40,13 @@ async def check_models(
     """Ask the servers of these valid roles at the same time, once for each key and model."""
     asked: dict[tuple[str, str], asyncio.Task[CallFailed | None]] = {}
     async with asyncio.TaskGroup() as group:
-        for _, one in (pair for role in roles for pair in _to_ask(role)):
-            if _question(one) not in asked:
-                asked[_question(one)] = group.create_task(_ask(one, credentials, seconds))
+        for _, choice in (pair for role in roles for pair in _to_ask(role)):
+            if _question(choice) not in asked:
+                asked[_question(choice)] = group.create_task(_ask(choice, credentials, seconds))
     return {
-        role.name: tuple(_checked(place, one, asked[_question(one)].result()) for place, one in _to_ask(role))
+        role.name: tuple(
+            _checked(place, choice, asked[_question(choice)].result()) for place, choice in _to_ask(role)
+        )
         for role in roles
     }
 
@@ -54,9 +56,9 @@ def _to_ask(role: Role) -> list[tuple[str, Role]]:
     if role.provider == CODING_AGENT:
         role = replace(role, model="")  # it may be an alias that only the program knows, such as `sonnet`
     return [
-        (place, one)
-        for place, one in model_of(role).by_provider()
-        if one.provider in MODEL_PROVIDERS and one.options.get("check_at_start", "true") == "true"
+        (place, choice)
+        for place, choice in model_of(role).by_provider()
+        if choice.provider in MODEL_PROVIDERS and choice.options.get("check_at_start", "true") == "true"
     ]
 
 
@@ -78,8 +80,8 @@ def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
     if failed is None:
         return ModelCheck(server)
     skip = "check_at_start = false leaves this check out"
-    if failed.code == NO_CREDENTIALS:
-        reason, _, remedy = failed.cause.rpartition(". ")
+    if isinstance(failed, NoCredentials):
+        reason, remedy = f"{failed.error.service}: {failed.error.reason}", failed.error.remedy
         return ModelCheck(server, BadInput(f"{place}.provider", reason, remedy))
     # A key that may call models, but not list them, is enough for a coding agent.
     if failed.failure is Failure.KEY or (role.model and failed.status == 403):

@@ -12,7 +12,7 @@ from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.tasks.checks.finder.runner import SandboxFinders
-from codeconvoy.workers.tasks.checks.finder.sharing import share_out
+from codeconvoy.workers.tasks.checks.finder.task_split import share_out
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,5 +39,5 @@ async def survey(spec: JobSpec, settings: Settings) -> Survey:
         census = await finders.count(finder_of(spec), tree, spec.round_seconds * 2 / 3, CommandLog())
     except UnreadableFinder as error:
         raise BadInput("until", error.reason, error.remedy) from error
-    problems = [one.problem for one in census.problems]
+    problems = [listed.problem for listed in census.problems]
     return Survey(problems, list(share_out(census, Demand())), census.is_partial)

@@ -3,16 +3,18 @@
 The follow-up's spec names its feedback. So a command that was interrupted replies later, and pays only once.
 """
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.pull_requests.authors import Authors
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, reply_marker
 from codeconvoy.orchestrator.actions.tell import plan_follow_up
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.views.history.branches import change_on_branch
+from codeconvoy.orchestrator.views.history.history import causes_of
 from codeconvoy.orchestrator.views.lookup import latest_tasks
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
@@ -23,6 +25,7 @@ from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.forge.markdown import block, inline
+from codeconvoy.workers.git.forge.protocol import CodeLocation
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
@@ -31,6 +34,54 @@ _ANSWER_CHARS = 4_000
 _LINE_CHARS = 200
 _CHANGES_NAMED = 10
 _STOPPED = (JobStatus.CANCELLED, JobStatus.BUDGET_EXHAUSTED, JobStatus.TIMED_OUT)
+
+
+@dataclass(frozen=True, slots=True)
+class Authors:
+    """The agents that have written a workspace's changes."""
+
+    fleet: Fleet
+    log: LogReader
+    view: WorkspaceView
+    changes: Sequence[Change]
+    """The changes of tasks that take messages, the oldest first. There is at least one."""
+
+    async def task_for(self, item: Feedback) -> str:
+        """Return the task that wrote the line; else the last one that changed the file, or else any file."""
+        at = item.comment.location if item.comment and item.comment.location else self._first_named(item)
+        if at is None:
+            return self.changes[-1].task_id
+        writer = await self._writer_of(at)
+        of_file = [change for change in self.changes if any(file.path == at.path for file in change.files)]
+        return (
+            writer
+            if any(change.task_id == writer for change in of_file)
+            else (of_file or self.changes)[-1].task_id
+        )
+
+    def _first_named(self, item: Feedback) -> CodeLocation | None:
+        """Return the first changed file that a text names, preferring one with the number of a line."""
+        paths = {file.path for change in self.changes for file in change.files if file.path in item.text}
+        if not paths:
+            return None
+        names = "|".join(map(re.escape, sorted(paths, key=len, reverse=True)))
+        mentions = list(
+            re.finditer(rf'(?<![\w.-])({names})(?![\w-])(?:(?::|\(|", line )(\d{{1,9}}))?', item.text)
+        )
+        best = next((mention for mention in mentions if mention[2]), next(iter(mentions), None))
+        return CodeLocation(item.commit, best[1], int(best[2] or 0)) if best else None
+
+    async def _writer_of(self, at: CodeLocation) -> str:
+        if not at.line:
+            return ""
+        fleet, name = self.fleet, self.view.name
+        try:
+            number = None
+            if at.commit:
+                number = await change_on_branch(fleet, name, at.path, self.view.base.repository, at.commit)
+            return (await causes_of(fleet, self.log, name, at.path, at.line, number)).change.task_id
+        except BadInput:  # no agent has written the line, or its commit is not on this machine
+            return ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +96,7 @@ class PullRequestWork:
 
     @property
     def spec(self) -> JobSpec:
-        """The latest job that is no follow-up. A follow-up may have had only the rest of a budget."""
+        """The latest job that is not a follow-up. A follow-up may have had only the rest of a budget."""
         specs = [job.spec for job in reversed(self.jobs) if job.spec]
         return next((spec for spec in specs if not spec.retry.follow_up), specs[0])
 
@@ -57,15 +108,15 @@ class PullRequestWork:
 
     def attempt_at(self, item: Feedback) -> tuple[JobState, TaskState] | None:
         """Return the task that got some feedback, or its last retry; None if no agent has got it."""
-        found = None
+        attempt = None
         for job in self.jobs:
             sent = job.spec.pull_request.feedback if job.spec and job.spec.pull_request else ()
-            task_id = next((one.task_id for one in sent if one.key == item.key), None)
+            task_id = next((feedback.task_id for feedback in sent if feedback.key == item.key), None)
             # `convoy tell` copies the field to later jobs, which are about something else.
-            if found is None or (job.spec and job.spec.retry.job == found[0].job_id):
+            if attempt is None or (job.spec and job.spec.retry.job == attempt[0].job_id):
                 states = (state for state in job.tasks.values() if task_id in task_ids(state.task))
-                found = next(((job, state) for state in states), found)
-        return found
+                attempt = next(((job, state) for state in states), attempt)
+        return attempt
 
     def reply_to(self, item: Feedback, job: JobState, state: TaskState) -> str | None:
         """Return the reply to feedback that a task has worked on; None if its job was stopped."""
@@ -96,10 +147,10 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
     Raises:
         BadInput: no job has opened it, or several repositories have that number.
     """
-    found: dict[str, str] = {}
+    workspaces: dict[str, str] = {}
     for job in await fleet.jobs().jobs():
         # `convoy publish` opens pull requests, too, so the workspace is asked.
-        if job.spec is not None and job.change and job.spec.workspace not in found.values():
+        if job.spec is not None and job.change and job.spec.workspace not in workspaces.values():
             view = await fleet.workspaces().view(job.spec.workspace)
             link = view.published.pull_request if view and view.published else None
             if (
@@ -109,13 +160,13 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
             ):
                 if wanted is None:
                     return job.spec.workspace
-                found.setdefault(link.url, job.spec.workspace)
-    if len(found) > 1:
-        raise BadInput("PR", f"several have that number: {', '.join(found)}", "Give its URL")
-    if not found:
+                workspaces.setdefault(link.url, job.spec.workspace)
+    if len(workspaces) > 1:
+        raise BadInput("PR", f"several have that number: {', '.join(workspaces)}", "Give its URL")
+    if not workspaces:
         which = "a pull request" if wanted is None else f"the pull request {wanted!r}"
         raise BadInput("PR", f"no job of this fleet has opened {which}", "`convoy run --pr` opens one")
-    return next(iter(found.values()))
+    return next(iter(workspaces.values()))
 
 
 async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
@@ -158,7 +209,7 @@ async def plan_fix(
 
 
 def _as_message(text: str) -> str:
-    """Cut a text to the size of one message, and say so."""
+    """Cut a text to the size of one message, and mark the cut."""
     raw, cut = text.replace("\0", "").encode(errors="replace"), "\n[The rest is left out.]"
     if len(raw) <= MAX_MESSAGE_BYTES:
         return raw.decode()

@@ -11,9 +11,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.remote_access import read_transport
 from codeconvoy.workers.git.remotes import find_target
 from codeconvoy.workers.git.source import open_source, ref_name
-from codeconvoy.workers.git.transport import read_transport
 
 MAX_ISSUE_BYTES = 100_000
 
@@ -55,8 +55,8 @@ async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[st
     for number in dict.fromkeys(numbers):
         try:
             issue = await forge.issue(number)
-        except BadInput as bad:
-            raise BadInput(f"--issue {number}", bad.reason, bad.remedy) from bad
+        except BadInput as error:
+            raise BadInput(f"--issue {number}", error.reason, error.remedy) from error
         if issue.is_pull_request:
             raise BadInput(
                 f"--issue {number}", f"{issue.url} is a pull request", "Give the number of an issue"

@@ -18,7 +18,6 @@ class Landings:
         self._snapshots: dict[str, int] = {}
 
     def add_changes(self, changes: Iterable[Change]) -> None:
-        """Record the changes of a workspace."""
         for change in changes:
             self._snapshots.setdefault(change.task_id, change.snapshot)
 
@@ -35,7 +34,7 @@ class Landings:
         """Describe each task of a job that has landed before one of its needs, or without seeing it."""
         if job.spec is None:
             return
-        retried = {one.index for one in job.spec.retry.tasks if one.is_done}
+        retried = {task.index for task in job.spec.retry.tasks if task.is_done}
         done_earlier = {task.id for i, task in enumerate(job.spec.tasks) if i in retried}
         for task_id, state in job.tasks.items():
             for need in state.needs if task_id in self._landed else ():

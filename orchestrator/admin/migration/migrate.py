@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from codeconvoy.orchestrator.admin.migration.old_records import OldCodec, OldEvent, OldFact, R
-from codeconvoy.orchestrator.admin.migration.plan import MigrationPlan, MigrationSummary
+from codeconvoy.orchestrator.admin.migration.record_plan import MigrationPlan, MigrationSummary
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.admin.operations.forget import own_groups
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions
@@ -98,7 +98,7 @@ class Migration:
             time.sleep(0.5)
 
     async def _read(self, topic: str, kind: type[R]) -> list[R]:
-        found = []
+        records = []
         # To a reader of committed records, a log seems to end at the open transaction of a killed process.
         bus = KafkaBus({**self._client, "isolation.level": "read_uncommitted"})
         try:
@@ -108,10 +108,10 @@ class Migration:
         for number, end in ends.items():
             async for record in self._log.records(TopicPartition(topic, number), 0, end):
                 if (value := self._codec.decode(record.value, kind)) is not None:
-                    found.append(value)
+                    records.append(value)
                 else:
                     self._foreign.append(record.value[:2])
-        return found
+        return records
 
     async def _write(self, plan: MigrationPlan) -> None:
         fleet = self._fleet
@@ -139,7 +139,9 @@ class Migration:
             except Undecodable:
                 is_same = False
             if not is_same:
-                reason = f"{at.topic} holds other records than the old data and its repositories give now"
+                reason = (
+                    f"{at.topic} holds records that differ from what the old data and its repositories give"
+                )
                 raise BadInput("--to", reason, "Name an unused prefix: convoy migrate --to PREFIX")
         return planned[end:]
 

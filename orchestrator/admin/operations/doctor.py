@@ -6,17 +6,22 @@ Every finding that is not good has a remedy. Keys are never shown, only whether 
 import asyncio
 import os
 import shutil
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
+from itertools import groupby
+from os.path import basename, dirname
 from pathlib import Path
 
-from codeconvoy.orchestrator.admin.operations.broker_health import look_at_broker
-from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, bad, good
-from codeconvoy.orchestrator.admin.operations.model_health import call_models, look_at_models, look_at_servers
-from codeconvoy.orchestrator.admin.operations.redis_health import look_at_redis
-from codeconvoy.orchestrator.admin.operations.sandbox_view import describe_view
+from codeconvoy.orchestrator.admin.operations.broker_health import diagnose_broker
+from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, bad, good
+from codeconvoy.orchestrator.admin.operations.model_health import (
+    call_models,
+    diagnose_models,
+    diagnose_servers,
+)
+from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
     credentials_of,
@@ -28,7 +33,11 @@ from codeconvoy.orchestrator.fleet.connection import (
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.isolation.sandbox.bubblewrap import system_files
+from codeconvoy.workers.isolation.sandbox.host_view import interpreter_directories
 from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
+from codeconvoy.workers.isolation.toolchains.programs import outermost
+from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.sandboxes import toolchains_of
 from codeconvoy.workers.run_program import run_program
@@ -38,6 +47,42 @@ GIT_AT_LEAST = (2, 31)
 LITTLE_DISK = 1024**3
 """Bytes that should be free where repositories are mirrored."""
 PROGRAM_SECONDS = 10.0
+
+
+def describe_view(toolchains: Toolchains) -> Iterator[Finding]:
+    """Yield one finding for each kind of thing that sandboxes get, without values or logins."""
+    web = toolchains.web
+    paths = outermost((*system_files(), *interpreter_directories(), *toolchains.paths))
+    lists = {
+        "PATH": toolchains.environment("~agent")["PATH"].split(":"),
+        "read-only": ["/usr", *_by_folder(paths)],
+        "shown empty": toolchains.hidden,
+        "copied into checkouts, where agents can read them": [
+            f"{file.source} as {file.name}" if file.name else file.source for file in toolchains.shared_files
+        ],
+        "variables": sorted(toolchains.variables),
+        "settings, without logins": [f"~/{path}" for path in toolchains.settings_files],
+        "mirrors": [
+            f"{mirror} (the worker adds its login)" if mirror.authorization else str(mirror)
+            for mirror in web.mirrors
+        ],
+        "proxies": [
+            f"{url.rpartition('@')[2]} for {scheme}" for scheme, url in web.proxies.items() if scheme != "no"
+        ],
+        "certificates": web.certificates,
+    }
+    for title, entries in lists.items():
+        if entries:
+            yield good("toolchains", f"{title}: {', '.join(entries)}")
+    for cause, remedy in toolchains.problems:
+        yield Finding("toolchains", Grade.NOTE, cause, remedy)
+
+
+def _by_folder(paths: Iterable[str]) -> Iterator[str]:
+    """Write the paths of one folder as a shell would: `/opt/jdk/{bin,lib}`."""
+    for folder, group in groupby(sorted(paths, key=dirname), key=dirname):
+        first, *others = group
+        yield f"{folder.rstrip('/')}/{{{','.join(map(basename, (first, *others)))}}}" if others else first
 
 
 async def examine(
@@ -58,22 +103,24 @@ async def examine(
     Raises:
         BadInput: there is no such process.
     """
-    found: list[Finding] = []
+    findings: list[Finding] = []
     connection = None
     try:
         connection = find_connection(settings)
     except ConvoyError as error:
-        found.append(bad("connection", error))
+        findings.append(bad("connection", error))
     else:
-        found.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
-        found += [finding async for finding in look_at_broker(settings, connection, processes)]
-        found.append(await look_at_redis(connection.redis, connection.prefix))
-    found += [finding async for finding in _roles(settings, environment, connection, calls_models)]
-    found += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
-    found += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
-    found.append(_cache(settings.cache))
+        findings.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
+        findings += [finding async for finding in diagnose_broker(settings, connection, processes)]
+        findings.append(await diagnose_redis(connection.redis, connection.prefix))
+    findings += [finding async for finding in _roles(settings, environment, connection, calls_models)]
+    findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
+    findings += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
+    findings.append(_cache(settings.cache))
     redact = find_redactor(environment)
-    return [replace(each, says=redact(each.says), remedy=redact(each.remedy)) for each in found]
+    return [
+        replace(finding, says=redact(finding.says), remedy=redact(finding.remedy)) for finding in findings
+    ]
 
 
 async def _roles(
@@ -86,7 +133,7 @@ async def _roles(
     except BadInput as error:
         yield bad("roles", error)
         return
-    answers = ability(roles, settings, environment)
+    answers = role_problems(roles, settings, environment)
     able = [name for name, why in answers.items() if why is None]
     yield good("roles", f"{len(able)} of {len(roles)} can run: {', '.join(able)}")
     unable = [(name, why) for name, why in answers.items() if why is not None]
@@ -95,16 +142,16 @@ async def _roles(
         names = ", ".join(name for name, _ in alike)
         yield Finding("roles", Grade.NOTE, f"{names} can't: {reason}", alike[0][1])
     credentials = credentials_of(settings, roles, environment)
-    for finding in look_at_servers([roles[name] for name in able]):
+    for finding in diagnose_servers([roles[name] for name in able]):
         yield finding
-    async for finding in look_at_models([roles[name] for name in able], credentials, connection):
+    async for finding in diagnose_models([roles[name] for name in able], credentials, connection):
         yield finding
     if calls_models:
         for finding in await call_models([roles[name] for name in able], credentials):
             yield finding
 
 
-def ability(
+def role_problems(
     roles: Mapping[str, Role], settings: Settings, environment: Mapping[str, str]
 ) -> Mapping[str, BadInput | None]:
     """Return for each role why it can't run here, or None if it can."""
@@ -126,10 +173,10 @@ def ability(
 def _git() -> Finding:
     remedy = f"Install git {'.'.join(map(str, GIT_AT_LEAST))} or later"
     try:
-        said = run_program(["git", "--version"], PROGRAM_SECONDS).check()
+        result = run_program(["git", "--version"], PROGRAM_SECONDS).check()
     except OSError:
         return Finding("git", Grade.BAD, "it is not installed", remedy)
-    version = said.stdout.decode(errors="replace").strip().removeprefix("git version ")
+    version = result.stdout.decode(errors="replace").strip().removeprefix("git version ")
     numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
     return good("git", version) if numbers >= GIT_AT_LEAST else Finding("git", Grade.BAD, version, remedy)
 
@@ -145,10 +192,10 @@ def _sandbox(settings: Settings) -> Finding:
 
 def _ruff() -> Finding:
     try:
-        said = run_ruff("--version", seconds=PROGRAM_SECONDS).check()
+        result = run_ruff("--version", seconds=PROGRAM_SECONDS).check()
     except OSError as error:
         return Finding("ruff", Grade.BAD, f"it can't be run: {error}", "Install codeconvoy again")
-    return good("ruff", said.stdout.decode(errors="replace").strip().removeprefix("ruff "))
+    return good("ruff", result.stdout.decode(errors="replace").strip().removeprefix("ruff "))
 
 
 def _cache(cache: Path) -> Finding:
@@ -158,7 +205,7 @@ def _cache(cache: Path) -> Finding:
             "cache", Grade.BAD, f"{cache} can't be written", "Set CONVOY_CACHE to another directory"
         )
     free = shutil.disk_usage(there).free
-    says = f"{free / 1024**3:.1f} GiB free at {cache}"
+    text = f"{free / 1024**3:.1f} GiB free at {cache}"
     if free < LITTLE_DISK:
-        return Finding("cache", Grade.BAD, says, "Make room, or set CONVOY_CACHE to another disk")
-    return good("cache", says)
+        return Finding("cache", Grade.BAD, text, "Make room, or set CONVOY_CACHE to another disk")
+    return good("cache", text)

@@ -1,5 +1,7 @@
-"""A process that is told to stop ends what it is at, however often it is told, and its exit status says how
-that went."""
+"""Handles stop signals: a process finishes its current work, however many signals it gets.
+
+Its exit status reports whether that succeeded.
+"""
 
 import asyncio
 import os
@@ -43,14 +45,14 @@ def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None
         nonlocal is_told
         is_told = True
 
-    def hear() -> None:
+    def dispatch_signals() -> None:
         for number in read.recv(4096):
             if number in calls:
                 calls[number]()
 
     with written, read:
         written.setblocking(False)
-        loop.add_reader(read, hear)
+        loop.add_reader(read, dispatch_signals)
         signal.set_wakeup_fd(written.fileno(), warn_on_full_buffer=False)
         before = {number: signal.signal(number, note) for number in calls}
         try:
@@ -68,8 +70,8 @@ def terminating() -> Iterator[None]:
     also while a broker starts, which has no loop yet. After the first, they are ignored."""
 
     def end(number: int, frame: FrameType | None) -> None:
-        for each in _UNWINDING:
-            signal.signal(each, signal.SIG_IGN)
+        for signal_number in _UNWINDING:
+            signal.signal(signal_number, signal.SIG_IGN)
         raise _Terminated(number)
 
     def repeat_dropped(dropped: "sys.UnraisableHookArgs") -> None:
@@ -78,8 +80,8 @@ def terminating() -> Iterator[None]:
         if not isinstance(dropped.exc_value, _Terminated):
             usual_hook(dropped)
             return
-        for each in _UNWINDING:
-            signal.signal(each, end)
+        for signal_number in _UNWINDING:
+            signal.signal(signal_number, end)
         again = (threading.get_ident(), dropped.exc_value.number)
         threading.Timer(_REPEAT_SECONDS, signal.pthread_kill, again).start()
 

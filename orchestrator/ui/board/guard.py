@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from codeconvoy.orchestrator.ui.board.address import BoardOptions
+from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 
 HEADERS: Mapping[str, str] = {
     "Content-Security-Policy": (
@@ -46,12 +46,11 @@ class Guard:
             return "A request that changes something needs the header Origin, or the token as a bearer token"
         return ""
 
-    def is_token(self, given: str) -> bool:
-        """Return whether a text is the board's token."""
-        return hmac.compare_digest(_digest(given), _digest(self.options.token))
+    def is_token(self, text: str) -> bool:
+        return hmac.compare_digest(_digest(text), _digest(self.options.token))
 
     def is_signed_in(self, request: web.Request) -> bool:
-        """Return whether a request has the token, or the cookie that stands for it."""
+        """Return whether a request has the token, or the cookie that replaces it."""
         cookie = request.cookies.get(self._cookie_name, "")
         has_cookie = hmac.compare_digest(_digest(cookie), _digest(_digest(self.options.token)))
         return has_cookie or self._has_bearer(request)
@@ -71,8 +70,8 @@ class Guard:
         return response
 
     def _has_bearer(self, request: web.Request) -> bool:
-        scheme, _, given = request.headers.get("Authorization", "").partition(" ")
-        return scheme.lower() == "bearer" and self.is_token(given)
+        scheme, _, token = request.headers.get("Authorization", "").partition(" ")
+        return scheme.lower() == "bearer" and self.is_token(token)
 
     @property
     def _cookie_name(self) -> str:

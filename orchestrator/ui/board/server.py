@@ -18,14 +18,14 @@ from aiohttp.typedefs import Handler
 from codeconvoy.orchestrator.fleet.connection import find_redactor
 from codeconvoy.orchestrator.ui.board import actions
 from codeconvoy.orchestrator.ui.board.actions import Action
-from codeconvoy.orchestrator.ui.board.address import BoardOptions
+from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetAccess, scoped
 from codeconvoy.orchestrator.ui.board.forms import read_form
 from codeconvoy.orchestrator.ui.board.guard import HEADERS, Guard
+from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 from codeconvoy.orchestrator.ui.board.live import LivePage, Rendered, describe
 from codeconvoy.orchestrator.ui.board.pages import change, conflict, file, job, new_job, overview, task
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
-from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
@@ -65,7 +65,6 @@ logger = logging.getLogger(__name__)
 
 
 async def serve(options: BoardOptions, stop: asyncio.Event) -> None:
-    """Serve a board until `stop` is set."""
     board = _Board(options, stop)
     # No access log: the first URL holds the token.
     runner = web.AppRunner(board.application(), access_log=None, shutdown_timeout=STOP_SECONDS)
@@ -118,9 +117,9 @@ class _Board:
         try:
             async with self.access.session() as session, scoped(session.fleet) as fleet:
                 self._renderer.redact = fleet.redact
-                given = {**request.query, **request.match_info}
+                parameters = {**request.query, **request.match_info}
                 query = Query(dict(request.query))
-                yield Visit(self._options, session, fleet, await session.offsets(), given, query)
+                yield Visit(self._options, session, fleet, await session.offsets(), parameters, query)
         except ConvoyError:
             raise
         except Exception as error:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
-from codeconvoy.orchestrator.actions.project.goals import (
+from codeconvoy.orchestrator.actions.project.job_of_goals import (
     check_campaign,
 )
 from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job, refuse_issue
@@ -67,7 +67,7 @@ class RunOptions:
         typer.Option(
             min=0,
             metavar="TASKS",
-            help="Do so many tasks, show their diff and a forecast, and wait.",
+            help="Do this many tasks, show their diff and a forecast, and wait.",
             rich_help_panel=Panel.CAMPAIGN,
         ),
     ] = None
@@ -161,7 +161,7 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     """
     if options.until is not None:
         check_campaign(
-            arguments, options.until, "--plan" if options.plan else "--issue" * bool(options.issue)
+            arguments, options.until, "--plan" if options.plan else "--issue" if options.issue else ""
         )
     if not (arguments or options.issue):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")

@@ -23,7 +23,11 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
-from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events, notices, verbose_events
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
+    everyday_events,
+    lasting_notices,
+    verbose_events,
+)
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.as_json import gate_json, job_json
@@ -42,8 +46,6 @@ PROJECTION_SECONDS = 30.0
 """How long a job that was just submitted may take to reach the projection."""
 QUIET_SECONDS = 60.0
 """After this time without progress, the reason is printed."""
-_KEPT = ("Warning: ", "assumed: ")
-"""The notices that are printed above the screen. It shows the others itself, while they apply."""
 PILOT_LINES = 500
 
 Show = Callable[[JobView | None, JobView], None]
@@ -83,7 +85,7 @@ async def show_to_end(
     if output is Output.JSON:
         return ended
     console.print()
-    last = await terminal_control().read_patiently(lambda: read_job_view(fleet, ended))
+    last = await terminal_control().read_through_outage(lambda: read_job_view(fleet, ended))
     for name, value in summary(last, now_ms(), os.getcwd()):
         console.print(f"{name:<10}{value}", soft_wrap=True)
     for state, command in await draft_commands(fleet, ended):
@@ -111,8 +113,7 @@ def _event_lines(
     before: JobView | None, view: JobView, *, has_screen: bool, is_verbose: bool
 ) -> Iterable[str]:
     if has_screen and not is_verbose:
-        start = plain(view.job.imported.start) if view.job.imported else ""
-        return (line for line in notices(before, view) if line == start or line.startswith(_KEPT))
+        return lasting_notices(before, view)
     events = verbose_events if is_verbose else everyday_events
     return (f"{time.strftime('%H:%M:%S')} {line}" for line in events(before, view))
 
@@ -167,13 +168,13 @@ async def _poll(
     clock = asyncio.get_running_loop().time
     changed_at, is_explained = clock(), False
     while True:
-        view = await control.read_patiently(read)
+        view = await control.read_through_outage(read)
         if not is_explained and clock() - changed_at > SETTLE_SECONDS and control.is_disturbed:
             changed_at = clock()  # the cause is printed already
         if view is None and before is None and clock() - changed_at > PROJECTION_SECONDS:
             reason = f"job {job_id} has not reached it after {PROJECTION_SECONDS:.0f} s"
             raise Unavailable(
-                "projection", reason, "Is `convoy projector` running? `convoy watch` takes the job up again"
+                "projection", reason, "Is `convoy projector` running? `convoy watch` resumes watching the job"
             )
         if view is not None:
             job = view.job
@@ -200,9 +201,9 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
 
     async def work(fleet: Fleet) -> JobState:
         projection = fleet.jobs()
-        if was_down and not (found := await find_job(projection, job)).ended:
-            reason = f"none is working on job {found.job_id}"
-            raise Unavailable("fleet", reason, f"Continue it: convoy retry {found.job_id}")
+        if was_down and not (state := await find_job(projection, job)).ended:
+            reason = f"none is working on job {state.job_id}"
+            raise Unavailable("fleet", reason, f"Continue it: convoy retry {state.job_id}")
         # One that was submitted a moment ago may not have reached the projection.
         whole = job if job is not None and len(job) == ID_LENGTH else ""
         job_id = whole or (await find_job(projection, job)).job_id
@@ -215,4 +216,4 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
 async def _explain_standstill(fleet: Fleet, view: JobView | None) -> str:
     if view is None:
         return "See `convoy doctor`"
-    return (await terminal_control().read_patiently(lambda: with_absent_roles(fleet, view))).standstill
+    return (await terminal_control().read_through_outage(lambda: with_absent_roles(fleet, view))).standstill

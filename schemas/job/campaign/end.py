@@ -4,7 +4,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.findings import count_silenced
 from codeconvoy.schemas.job.campaign.finder import finder_of
-from codeconvoy.schemas.job.campaign.goals import count_of, describe_left, why_unfixed
+from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left, why_unfixed
 from codeconvoy.schemas.job.campaign.tasks import demand_of, why_stopped
 from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.step import Step
@@ -52,7 +52,7 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
     if not campaign.start and not campaign.left:
         return status, "; ".join(filter(None, (reason or "the finder lists no problem", earlier)))
     counts = describe_left(campaign.start, campaign.left)
-    silenced = count_silenced(one for state in step.tasks.values() for one in state.weakened)
+    silenced = count_silenced(finding for state in step.tasks.values() for finding in state.weakened)
     parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), earlier, reason)
     status = JobStatus.PARTIAL if status is JobStatus.BUDGET_EXHAUSTED else status
     return status, "; ".join(filter(None, parts))
@@ -61,7 +61,7 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
 def _why_left(step: Step) -> str:
     campaign = step.job.campaign
     stopped = why_stopped(step.spec, campaign)
-    first = next((one for one in campaign.examples if one.task_id in step.tasks), None)
+    first = next((example for example in campaign.examples if example.task_id in step.tasks), None)
     if first is None:
         return stopped
     why = " ".join(why_unfixed(step.tasks[first.task_id]).split())[:MAX_CAUSE_CHARS]

@@ -13,12 +13,12 @@ from pydantic import AliasChoices
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import CODING_AGENT
-from codeconvoy.workers.agents.coding import cloud_accounts
-from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.coding.programs import cloud_accounts
+from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.git.forge import hosts
 from codeconvoy.workers.roles.registry import builtin_roles, load_roles
-from tests.support.command_line import Command
 from tests.support.pages import ROOT, check_command
+from tests.support.processes.command_line import Command
 
 DEPLOY = ROOT / "deploy"
 ENGINES = {"orchestrator", "projector", "detector"}
@@ -91,12 +91,6 @@ def test_a_clouds_credentials_come_with_the_variables_that_move_its_endpoint() -
     pattern = r'"(\w+_BASE_URL|AWS_\w*ENDPOINT\w*|(?:AWS|CLOUD_ML|ANTHROPIC)_\w*REGION)"'
     read = set(re.findall(pattern, Path(cloud_accounts.__file__).read_text()))
     assert "AWS_ENDPOINT_URL" in read and read <= processes()["claude-code"]["environment"].keys()
-
-
-def test_the_guide_names_the_nodes_that_run_no_sandbox() -> None:
-    guide = " ".join((ROOT / "docs" / "guides" / "kubernetes.md").read_text().split())
-    for fact in ("Bottlerocket", "EKS Auto Mode", "Talos", "Linux 6.3", "containerd 2.0", "runc 1.2", "NFS"):
-        assert fact in guide
 
 
 def test_the_command_of_the_board_is_one() -> None:

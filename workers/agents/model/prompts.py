@@ -136,7 +136,7 @@ def build(context: Context, role: Role, limit: int = MAX_PROMPT_CHARS) -> Prompt
     limit.
 
     Raises:
-        AgentError: the task's own parts do not fit, or it is no work for an agent.
+        AgentError: the task's own parts do not fit, or its work is not for an agent.
     """
     turn = earlier(context)
     continued = _continuing_prompt(context, turn, role, limit) if turn is not None else None
@@ -195,7 +195,6 @@ def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
 
 
 def again(flaws: Sequence[Mismatch]) -> str:
-    """Ask the model to correct the flaws of its reply."""
     return (
         f"Nothing of your answer was applied:\n\n{_listed(flaws)}\n\n"
         "Give the whole answer again, corrected, in the same format."
@@ -278,7 +277,8 @@ def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
             for i, side in enumerate(sides, 1)
         ),
         *feedback_parts(
-            "Tried before, without success:", [f"{one.strategy}: {one.reason}" for one in work.tried]
+            "Tried before, without success:",
+            [f"{attempt.strategy}: {attempt.reason}" for attempt in work.tried],
         ),
         *(part for region in partial.regions for part in _region(partial, charset, region)),
     ]

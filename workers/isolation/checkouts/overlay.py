@@ -6,12 +6,12 @@ import os
 from collections.abc import Iterable
 
 from codeconvoy.schemas.events import Entry, Mode
-from codeconvoy.workers.isolation.checkouts.layers import Layer
-from codeconvoy.workers.isolation.checkouts.prepared import Prepared
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.prepared.prepared import Prepared
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.opened_files import OpenedFiles
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.isolation.snapshots.layers import Layer
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 
 logger = logging.getLogger(__name__)
 
@@ -81,7 +81,7 @@ async def mount_snapshot(
         None if the checkout has to be a full copy: it is small, or this machine has no overlays.
     """
     layers = tree.repositories.layers
-    if not (sandbox.is_walled and layers.can_mount and 0 < sandbox.policy.overlay_files <= len(tree.files)):
+    if not (sandbox.is_isolated and layers.can_mount and 0 < sandbox.policy.overlay_files <= len(tree.files)):
         return None
     try:
         layer = await layers.near(tree.on_disk, tree.committed, tree.contents, sandbox.checkout.stat())

@@ -18,7 +18,7 @@ from codeconvoy.workers.git.trees import GIT_MODES
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.own_commits import CommitGraph
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import UnreadableCheckout
-from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.merge.object_store import ObjectStore, object_store
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
@@ -122,7 +122,7 @@ def _find_unapplied(
             if (room := room - max(len(both), _MIN_CHANGE_BYTES)) < 0:
                 raise UnreadableCheckout("it is too large to be read")
             if path not in secrets.paths and not _is_applied(checkout, edited.get(path), base, change):
-                patch = b"" if secrets.obstacle(path, both) else _patch(store, base, change)
+                patch = b"" if secrets.why_refused(path, both) else _patch(store, base, change)
                 missing[path, change.after] = _left_out(checkout, path, f"in {place}", patch)
     return missing
 

@@ -6,6 +6,7 @@ import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from codeconvoy.schemas.errors import SetupProblem
 from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.redact import is_random, spellings, url_secrets
 
@@ -49,7 +50,7 @@ class SharedFile:
     @property
     def assignments(self) -> list[tuple[str, str]]:
         """The names that the file sets, each with its value."""
-        return [(found["name"], _value(found)) for found in _ASSIGNMENT.finditer(self._text)]
+        return [(match["name"], _value(match)) for match in _ASSIGNMENT.finditer(self._text)]
 
     @property
     def _text(self) -> str:
@@ -62,7 +63,7 @@ def split_entry(entry: str) -> tuple[str, str]:
     return (name, source) if separator and not entry.startswith(("/", "~")) else ("", entry)
 
 
-def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], Sequence[str]]:
+def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], Sequence[SetupProblem]]:
     """Read the files that the setting names. Returns them, and a problem for each that can't be shared."""
     files, problems = [], []
     for name, source in map(split_entry, entries):
@@ -70,7 +71,7 @@ def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], S
             files.append(_read(name, source))
         except (OSError, ValueError) as error:
             cause = error.strerror if isinstance(error, OSError) else error
-            problems.append(f"'{source}' can't be shared: {cause}. Correct {SETTING}")
+            problems.append(SetupProblem(f"'{source}' can't be shared: {cause}", f"Correct {SETTING}"))
     return tuple(files), problems
 
 
@@ -94,13 +95,13 @@ def place_files(files: Iterable[SharedFile], clone: str) -> Mapping[str, SharedF
 
 
 def _read(name: str, source: str) -> SharedFile:
-    about = os.stat(source)
-    if not stat.S_ISREG(about.st_mode):
-        raise ValueError("it is no regular file")
-    if about.st_size > MAX_SHARED_BYTES:
+    status = os.stat(source)
+    if not stat.S_ISREG(status.st_mode):
+        raise ValueError("it is not a regular file")
+    if status.st_size > MAX_SHARED_BYTES:
         raise ValueError(f"it is over {MAX_SHARED_BYTES // 1024} kB")
     folder, base = os.path.split(source)  # the file itself may be a symlink that leads out of the clone
-    mode = Mode.EXECUTABLE if about.st_mode & stat.S_IXUSR else Mode.FILE
+    mode = Mode.EXECUTABLE if status.st_mode & stat.S_IXUSR else Mode.FILE
     with open(source, "rb") as file:
         return SharedFile(os.path.join(os.path.realpath(folder), base), name, file.read(), mode)
 
@@ -110,10 +111,10 @@ def _value(assignment: re.Match[str]) -> str:
 
 
 def _find_secrets(text: str) -> Iterator[str]:
-    for found in _ASSIGNMENT.finditer(text):
-        value = _value(found)
-        if _SENSITIVE.search(found[0]) and not _SWITCH.fullmatch(value):
-            yield value if spellings(value) else found[0]  # a short value alone also occurs in ordinary text
+    for match in _ASSIGNMENT.finditer(text):
+        value = _value(match)
+        if _SENSITIVE.search(match[0]) and not _SWITCH.fullmatch(value):
+            yield value if spellings(value) else match[0]  # a short value alone also occurs in ordinary text
     yield from (word for word in _WORD.findall(text) if _UNBROKEN.search(word) and is_random(word))
     for url in _URL.findall(text):
         if passwords := url_secrets(url):

@@ -94,18 +94,18 @@ def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> Ca
         return status_failure(provider, error.status_code, response.headers, error.body, key)
     if isinstance(error, sdk.APIConnectionError):
         return connection_failure(provider, error, is_timeout=isinstance(error, sdk.APITimeoutError))
-    reason = f"{provider}: the reply is not the JSON of its API. Check base_url"
-    return CallFailed(Failure.GARBLED, reason)
+    cause = "the reply is not the JSON of its API. Check base_url"
+    return CallFailed(Failure.GARBLED, cause, server=provider)
 
 
 def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> CallFailed:
     """Convert a connection error to a failure."""
-    is_sent = NEVER_SENT.isdisjoint(type(one).__name__ for one in (error, error.__cause__))
+    is_sent = NEVER_SENT.isdisjoint(type(raised).__name__ for raised in (error, error.__cause__))
     if is_timeout:
-        reason = f"{provider}: the connection timed out, or stood still for too long"
-        return CallFailed(Failure.TIMEOUT, reason, is_sent=is_sent)
-    reason = f"{provider}: the connection failed: {_cause(error)}"
-    return CallFailed(Failure.CONNECTION, reason, is_sent=is_sent)
+        cause = "the connection timed out, or stalled for too long"
+        return CallFailed(Failure.TIMEOUT, cause, server=provider, is_sent=is_sent)
+    cause = f"the connection failed: {_cause(error)}"
+    return CallFailed(Failure.CONNECTION, cause, server=provider, is_sent=is_sent)
 
 
 def _cause(error: BaseException) -> str:
@@ -126,8 +126,8 @@ def status_failure(
 ) -> CallFailed:
     """Classify a response with an error status. `key` is removed from the server's message."""
     if status < 400:
-        return said_failure(provider, body, key)
-    code, message = _said(body)
+        return body_failure(provider, body, key)
+    code, message = _code_and_message(body)
     failure = _BY_STATUS.get(status, Failure.SERVER if status >= 500 else Failure.REJECTED)
     if _is_quota(body):
         failure = Failure.QUOTA
@@ -137,13 +137,14 @@ def status_failure(
     at_once = requests_at_once(message) if failure not in FINAL or status in _CONFLICTS else None
     if at_once is not None:
         failure = Failure.RATE_LIMITED
-    reason = _reason(provider, failure, f"HTTP {status}", message, key)
+    cause = _describe(failure, f"HTTP {status}", message, key)
     if status == 404:
-        reason = f"{reason.rstrip('.')}. Check the role's model and base_url"
+        cause = f"{cause.rstrip('.')}. Check the role's model and base_url"
     pause = retry_after(headers, time.time())
     failed = CallFailed(
         failure,
-        reason,
+        cause,
+        server=provider,
         status=status,
         code=code,
         retry_after=_pause_in(details) if pause is None else pause,
@@ -165,7 +166,7 @@ def _with_usage_limit(failed: CallFailed, headers: Mapping[str, str], message: s
     if not is_awaited:
         cause = f"the account has no credit or quota left for {seconds / 86_400:.0f} days: {cause}"
     limit = CallFailed(
-        Failure.QUOTA, f"{failed.server}: {cause}", status=failed.status, code=failed.code, body=failed.body
+        Failure.QUOTA, cause, server=failed.server, status=failed.status, code=failed.code, body=failed.body
     )
     limit.usage_limit = seconds if is_awaited else None
     return limit
@@ -183,15 +184,15 @@ def _is_quota(body: object) -> bool:
             isinstance(details, dict) and details.get("error_code"),
         ]
     return any(_QUOTA_CODE.fullmatch(str(code)) for code in codes) or bool(
-        _QUOTA_MESSAGE.search(_said(body)[1])
+        _QUOTA_MESSAGE.search(_code_and_message(body)[1])
     )
 
 
 def _pause_in(error: str) -> float | None:
     """Return the seconds that the text of an error asks to wait."""
-    if (found := _RETRY_DELAY.search(error)) is None:
+    if (match := _RETRY_DELAY.search(error)) is None:
         return None
-    minutes, number, unit = found.groups()
+    minutes, number, unit = match.groups()
     return 60 * int(minutes or 0) + float(number) / (1000 if unit.lower() == "ms" else 1)
 
 
@@ -200,23 +201,23 @@ def requests_at_once(message: str) -> int | None:
 
     0 if it names no number, and None if the error is another one.
     """
-    if found := _NUMBER_AT_ONCE.search(message):
-        return int(found[1])
+    if match := _NUMBER_AT_ONCE.search(message):
+        return int(match[1])
     if _ONE_AT_ONCE.search(message):
         return 1
     return 0 if _AT_ONCE.search(message) else None
 
 
-def said_failure(provider: str, body: object, key: str) -> CallFailed:
+def body_failure(provider: str, body: object, key: str) -> CallFailed:
     """Convert an error object inside a reply to a failure."""
-    code, message = _said(body)
+    code, message = _code_and_message(body)
     failure = _BY_CODE.get(code, Failure.INTERRUPTED)
     if code.isdecimal() and 400 <= int(code) < 600:  # some servers put their status there
         failure = _BY_STATUS.get(int(code), Failure.SERVER if int(code) >= 500 else Failure.REJECTED)
     if _is_quota(body):
         failure = Failure.QUOTA
-    reason = _reason(provider, failure, code or "no code", message, key)
-    failed = CallFailed(failure, reason, retry_after=_pause_in(message), body=body)
+    cause = _describe(failure, code or "no code", message, key)
+    failed = CallFailed(failure, cause, server=provider, retry_after=_pause_in(message), body=body)
     return _with_usage_limit(failed, {}, message.replace(key, "[key]") if key else message)
 
 
@@ -229,18 +230,18 @@ async def drain(response: httpx2.Response) -> None:
                 pass
 
 
-def _reason(provider: str, failure: Failure, code: str, message: str, key: str) -> str:
+def _describe(failure: Failure, code: str, message: str, key: str) -> str:
     if failure is Failure.KEY:
         # Servers repeat part of the key in this message, so it is not repeated here.
-        return f"{provider}: the key is not accepted ({code}). Check the key of this provider"
-    said = f"({code}): {message}"
-    said = said.replace(key, "[key]") if key else said
+        return f"the key is not accepted ({code}). Check the key of this provider"
+    detail = f"({code}): {message}"
+    detail = detail.replace(key, "[key]") if key else detail
     if failure is Failure.QUOTA:
-        return f"{provider}: the account has no credit or quota left {said[:MAX_CAUSE_CHARS]}"
-    return f"{provider}: {failure.value.replace('_', ' ')} {said[:MAX_CAUSE_CHARS]}"
+        return f"the account has no credit or quota left {detail[:MAX_CAUSE_CHARS]}"
+    return f"{failure.value.replace('_', ' ')} {detail[:MAX_CAUSE_CHARS]}"
 
 
-def _said(body: object) -> tuple[str, str]:
+def _code_and_message(body: object) -> tuple[str, str]:
     """Code (or type) and message of an error body: OpenAI's is the inner object, Anthropic's the outer."""
     inner = body.get("error", body) if isinstance(body, dict) else body
     code = (inner.get("code") or inner.get("type") or "") if isinstance(inner, dict) else ""

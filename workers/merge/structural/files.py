@@ -7,8 +7,8 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import SAFE_RULES, MergeRule
+from codeconvoy.workers.merge.duplicate_names import format_of
 from codeconvoy.workers.merge.lock_files import is_lock_file
-from codeconvoy.workers.merge.names import format_of
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.items import Unmergeable, pick
 from codeconvoy.workers.merge.structural.languages import SYNTAXES
@@ -30,7 +30,6 @@ class StructuralMerge(NamedTuple):
 
 
 def is_supported(path: str) -> bool:
-    """Return whether there are rules for a file of this name."""
     return (format_of(path) in SYNTAXES or path.lower().endswith(_DOCUMENTS)) and not is_lock_file(path)
 
 

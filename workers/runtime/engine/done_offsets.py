@@ -54,7 +54,7 @@ class Offsets:
         self.dropped.add(offset)
 
     def read_again(self, offset: int) -> None:
-        """This offset was skipped, and reading goes on behind it."""
+        """Note that this offset was skipped, and that reading resumes after it."""
         self.finish([offset])
         self.read_to = offset + 1
 
@@ -64,7 +64,6 @@ class Offsets:
         return Committed(self.base, encode(self.base, self.done))
 
     def finish(self, offsets: Collection[int]) -> None:
-        """Mark these offsets as done."""
         for offset in offsets:
             self.open.pop(offset, None)
         self.dropped.difference_update(offsets)
@@ -72,7 +71,7 @@ class Offsets:
         lowest = next(iter(self.open), self.read_to)
         if lowest > self.base:
             self.base = lowest
-            self.done = {one for one in self.done if one >= lowest}
+            self.done = {offset for offset in self.done if offset >= lowest}
 
     @property
     def in_hand(self) -> int:
@@ -86,7 +85,7 @@ class Offsets:
 
 
 def encode(base: int, done: Collection[int]) -> str:
-    """Return the metadata that names these done offsets above the base; empty where there are none."""
+    """Return the metadata that names these done offsets above the base; empty if there are none."""
     bits = [offset - base for offset in done if offset - base < MAX_SPAN]
     if not bits:
         return ""
@@ -112,5 +111,5 @@ def decode(offset: int, metadata: str) -> set[int]:
     except binascii.Error:
         return set()
     first = int(base)
-    found = {first + 8 * i + bit for i, byte in enumerate(raw) for bit in range(8) if byte >> bit & 1}
-    return {one for one in found if one >= offset}
+    offsets = {first + 8 * i + bit for i, byte in enumerate(raw) for bit in range(8) if byte >> bit & 1}
+    return {done for done in offsets if done >= offset}

@@ -7,8 +7,8 @@ import msgspec
 
 from codeconvoy.schemas import decoding
 from codeconvoy.workers.runtime.bus.dead_letter import HEADER
-from codeconvoy.workers.runtime.bus.limits import key_bytes, key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.record_limits import key_bytes, key_text
 
 PREFIX = "!sent:"
 """The prefix of the numbered fields that hold recent outputs."""
@@ -29,7 +29,7 @@ class RecentOutputs:
     """The recent outputs of one partition."""
 
     def __init__(self, seconds: float) -> None:
-        """Keeps them so long; 0: not at all."""
+        """Keep outputs for `seconds`; 0 keeps none."""
         self._milliseconds = int(1000 * seconds)
         self._kept: deque[tuple[int, int, int]] = deque()
         """Number, time and size of each batch that is stored."""
@@ -61,9 +61,9 @@ class RecentOutputs:
         changes: dict[str, bytes | None] = {}
         # An operator would be shown a dead letter twice.
         whole = tuple(
-            (one.topic, key_bytes(one.key), one.value, dict(one.headers), one.partition)
-            for one in outputs
-            if HEADER not in one.headers
+            (output.topic, key_bytes(output.key), output.value, dict(output.headers), output.partition)
+            for output in outputs
+            if HEADER not in output.headers
         )
         if whole and self._milliseconds:
             number = self._kept[-1][0] + 1 if self._kept else 0

@@ -23,7 +23,7 @@ from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, Workspaces
-from codeconvoy.workers.runtime.projection.workspace_fields import file_field
+from codeconvoy.workers.runtime.projection.workspace_layout import file_field
 from codeconvoy.workers.tasks.agents.concurrent_work import read_earlier_start, record_rework
 from codeconvoy.workers.tasks.agents.contexts import ContextReader, reviewer_context
 from codeconvoy.workers.tasks.agents.executor import TaskAgent
@@ -70,7 +70,7 @@ class ContextAgent(TaskAgent):
     async def edit(self, task: Task, work: EditWork) -> Proposed | None:
         if self.jobs is not None:  # else a rule for a thousand queued tasks would have each done twice
             sent = await self.jobs.messages(task.job_id, task.task_id)
-            later = (one for one in sent if one.number > task.last_message)
+            later = (message for message in sent if message.number > task.last_message)
             work = msgspec.structs.replace(work, messages=(*work.messages, *later))
             task = msgspec.structs.replace(task, work=work)
         task = msgspec.structs.replace(task, goal=task.amended_goal)

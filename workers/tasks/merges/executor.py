@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, FilesNotMerged
 from codeconvoy.schemas.events import Entry, Strategy, Usage
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.merge_rules import needs_check
@@ -80,7 +80,7 @@ class MergeTasks(Executor):
             )
         if merged.clashes:
             if work.merge.strategy is not Strategy.SEMANTIC or self._agent is None:
-                raise AgentError("; ".join(f"{clash.path}: {clash.reason}" for clash in merged.clashes))
+                raise FilesNotMerged(*((clash.path, clash.reason) for clash in merged.clashes))
             merged, usage = await self._ask(self._agent, task, proposed, sides, merged)
         await asyncio.to_thread(_check, merged.merged)
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
@@ -121,24 +121,27 @@ class MergeTasks(Executor):
             context = merge_context(task, clash, intents_of(changes, clash.path), author, sides.now.number)
             answer = await agent.work(context)
             if not isinstance(answer, Edits) or len(answer.files) != 1 or answer.files[0].content is None:
-                raise AgentError(f"{clash.path}: a merge is the content of its one file")
+                raise FilesNotMerged((clash.path, "a merge is the content of its one file"))
             content = answer.files[0].content
             assert clash.sides is not None
             if refusal := context.merge.partial.refusal(content) if context.merge else "":
-                raise AgentError(f"{clash.path}: {refusal}")
+                raise FilesNotMerged((clash.path, refusal))
             if lost := "" if DROPPED in answer.summary else lost_by_merge(clash.path, clash.sides, content):
-                raise AgentError(f"{clash.path}: the merge lost what one side has: {lost}")
+                raise FilesNotMerged((clash.path, f"the merge lost what one side has: {lost}"))
             files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
             done.append(MergedFile(clash.path, content, clash.sides))
             usages.append(answer.usage)
-        usage = total([one for one in usages if one is not None])
+        usage = total([part for part in usages if part is not None])
         return MergedTree(files, tuple(done), ()), usage
 
 
 def intents_of(changes: Sequence[Change], path: str) -> tuple[Intent, ...]:
-    """Return the intents of a file's latest changes."""
-    found = [Intent(one.role, one.summary) for one in changes if any(file.path == path for file in one.files)]
-    return tuple(found[-MAX_INTENTS:])
+    intents = [
+        Intent(change.role, change.summary)
+        for change in changes
+        if any(file.path == path for file in change.files)
+    ]
+    return tuple(intents[-MAX_INTENTS:])
 
 
 def merge_context(
@@ -151,7 +154,7 @@ def merge_context(
     """
     sides = clash.sides
     if sides is None:
-        raise AgentError(f"{clash.path}: {clash.reason}")
+        raise FilesNotMerged((clash.path, clash.reason))
 
     def seen(content: bytes | None) -> SeenFile:
         entry = None if content is None else Entry(blob=blob_id(content), mode=clash.mode)
@@ -166,7 +169,7 @@ def merged_edits(
     proposed: Proposed, now: Snapshot, merged: MergedTree, known: Mapping[str, bytes]
 ) -> tuple[Edit, ...]:
     """Return the merged tree as edits of the newest snapshot. `known` are contents by blob id."""
-    given = {edit.path: edit for edit in proposed.edits}
+    edits_by_path = {edit.path: edit for edit in proposed.edits}
     contents = {**known, **{blob_id(file.content): file.content for file in merged.merged}}
     contents |= {
         edit.result.blob: edit.content for edit in proposed.edits if edit.result and edit.content is not None
@@ -184,7 +187,7 @@ def merged_edits(
                 result=result,
                 found_at=file.offset,
                 content=None if same or result is None else contents.get(result.blob),
-                strategies=given[path].strategies if path in given else (),
+                strategies=edits_by_path[path].strategies if path in edits_by_path else (),
             )
         )
     return tuple(edits)
@@ -193,12 +196,12 @@ def merged_edits(
 def _check(merged: Sequence[MergedFile]) -> None:
     """Refuse a merge that is clean and broken, or too large."""
     against = [
-        f"{file.path}: {one}" for file in merged for one in objections(file.path, file.content, file.sides)
+        (file.path, text) for file in merged for text in objections(file.path, file.content, file.sides)
     ]
     against += [
-        f"{file.path}: it has {len(file.content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}"
+        (file.path, f"it has {len(file.content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}")
         for file in merged
         if len(file.content) > MAX_PROPOSAL_BYTES
     ]
     if against:
-        raise AgentError("; ".join(against))
+        raise FilesNotMerged(*against)

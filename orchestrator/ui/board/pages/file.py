@@ -7,8 +7,8 @@ from itertools import groupby
 from markupsafe import Markup
 
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.ui.board.display_text import redacted_lines, spelled_out
 from codeconvoy.orchestrator.ui.board.highlighting import as_html, language_of, lex
-from codeconvoy.orchestrator.ui.board.text import redacted_lines, spelled_out
 from codeconvoy.orchestrator.ui.board.visit import NotFound, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.history.history import (
     causes_of,
@@ -34,8 +34,8 @@ async def show(visit: Visit) -> PageView:
         versions = await versions_of(
             fleet, workspace, path, await change_at(workspaces, workspace, visit.given.get("at"))
         )
-    except BadInput as bad:
-        raise NotFound("file", bad.reason, "The page of a change lists its files") from bad
+    except BadInput as error:
+        raise NotFound("file", error.reason, "The page of a change lists its files") from error
     last, chosen = versions[-1].change, visit.number("line")
     lines = await visit.from_log(
         ("file", workspace, path), last, partial(_read_lines, visit, workspace, versions)

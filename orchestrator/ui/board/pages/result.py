@@ -16,14 +16,21 @@ from codeconvoy.orchestrator.ui.board.pages.diff import (
     recipient_of,
 )
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.job_result import JobChanges, diff_of, read_job_changes, writer_of
+from codeconvoy.orchestrator.views.job_result import (
+    PARTLY_UNDONE,
+    WHOLLY_UNDONE,
+    JobChanges,
+    diff_of,
+    read_job_changes,
+    writer_of,
+)
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.undone import UndoneFiles, undone_files
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.results import PullRequestLink
 
-PATIENCE_SECONDS = 5.0
+WAIT_SECONDS = 5.0
 """How long a page waits for a small diff."""
 
 
@@ -53,47 +60,52 @@ class ShownResult:
 async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     """Return the result of a job; None if nothing has landed."""
     read = partial(read_job_changes, visit.fleet, job)
-    found = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
-    if found.workspace is None or not found.own:
+    changes = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
+    if changes.workspace is None or not changes.own:
         return None
-    unread, loaded, own = "", None, found.own
-    patience = PATIENCE_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
+    unread, loaded, own = "", None, changes.own
+    wait_seconds = WAIT_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
     try:
-        version = own[-1].number, tuple(found.notes)
+        version = own[-1].number, tuple(changes.notes)
         loaded = await visit.session.cached_slowly(
-            ("result", job.job_id), version, partial(_read_diff, found), patience
+            ("result", job.job_id), version, partial(_read_diff, changes), wait_seconds
         )
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
-    files, notes = loaded or ([], found.notes)
-    diff, published = diff_section(visit, "result", files), found.workspace.published
+    files, notes = loaded or ([], changes.notes)
+    diff, published = diff_section(visit, "result", files), changes.workspace.published
     may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
+    undone = {
+        member.job_id: undo
+        for member in changes.jobs
+        if (undo := undone_files(member.job_id, changes.changes))
+    }
+    if job.job_id in undone:  # the page says more about that
+        notes = [note for note in notes if note not in (PARTLY_UNDONE, WHOLLY_UNDONE)]
     return ShownResult(
         diff=diff,
         is_reading=loaded is None and not unread,
         unread=unread,
         notes=notes,
-        weakening=[state for one in found.jobs for state in JobView(one).weakening_tasks],
-        undone={
-            one.job_id: undone for one in found.jobs if (undone := undone_files(one.job_id, found.changes))
-        },
-        jobs=len(found.jobs),
-        is_settled=all(one.ended for one in found.jobs),
-        branch=found.workspace.base.branch,
+        weakening=[state for member in changes.jobs for state in JobView(member).weakening_tasks],
+        undone=undone,
+        jobs=len(changes.jobs),
+        is_settled=all(member.ended for member in changes.jobs),
+        branch=changes.workspace.base.branch,
         pull_request=published.pull_request if published else None,
-        target=await asyncio.to_thread(find_apply_target, found, visit.fleet.cache) if may_apply else None,
-        recipient=await _read_recipient(visit, found, diff),
+        target=await asyncio.to_thread(find_apply_target, changes, visit.fleet.cache) if may_apply else None,
+        recipient=await _read_recipient(visit, changes, diff),
     )
 
 
-async def _read_diff(found: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str]]:
-    diff = await diff_of(fleet, found, with_binary=False)
+async def _read_diff(changes: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str]]:
+    diff = await diff_of(fleet, changes, with_binary=False)
     return await asyncio.to_thread(split_diff, diff.patch.decode(errors="replace")), list(diff.notes)
 
 
-async def _read_recipient(visit: Visit, found: JobChanges, diff: DiffSection) -> Recipient | None:
+async def _read_recipient(visit: Visit, changes: JobChanges, diff: DiffSection) -> Recipient | None:
     if diff.commented is None:
         return None
     file, row = diff.commented
-    writer = await writer_of(visit.fleet, found, file.path, row.new or 0)
+    writer = await writer_of(visit.fleet, changes, file.path, row.new or 0)
     return recipient_of(*writer) if writer else None

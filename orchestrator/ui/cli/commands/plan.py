@@ -23,8 +23,8 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
+from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
-from codeconvoy.orchestrator.ui.cli.running import run_spec
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
@@ -76,10 +76,10 @@ def plan(
     _write(planned, file or _new_file(None), output)
 
 
-def _new_file(given: Path | None) -> Path:
+def _new_file(requested: Path | None) -> Path:
     """Return the path of a job file that can be created."""
     names = chain(["plan.yaml"], (f"plan-{number}.yaml" for number in count(2)))
-    path = given or Path(next(name for name in names if not os.path.lexists(name)))
+    path = requested or Path(next(name for name in names if not os.path.lexists(name)))
     if os.path.lexists(path):
         raise BadInput("--file", f"{str(path)!r} exists already", "Remove it, or choose another name")
     if not (os.path.isdir(path.parent) and os.access(path.parent, os.W_OK)):

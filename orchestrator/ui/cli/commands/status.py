@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     join,
     linger_left,
 )
-from codeconvoy.orchestrator.ui.board.address import announced_link
+from codeconvoy.orchestrator.ui.board.listening import announced_link
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.notifications import notifications_of
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
-from codeconvoy.orchestrator.ui.cli.terminal.requests import requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.goals import goals_of
@@ -48,7 +48,7 @@ _POLL_SECONDS = 0.1
 _KINDS = {
     "on_demand": "on demand; it stops after its last job and command",
     "standing": "standing; `convoy down` stops it",
-    "external": "the one of CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
+    "external": "set by CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
     "stopped": "not running",
 }
 _LINGERING = "on demand, and idle; it stops in {left}, or on `convoy down`"
@@ -66,7 +66,7 @@ def status(output: OutputOption = Output.TEXT) -> None:
     left, kind = linger_left(settings, print_note), _kind_of(settings)
     process = fleet_process(settings.data) if kind in ("on_demand", "standing") else None
     link = announced_link(settings.data)
-    if output is Output.TEXT:  # before the jobs, which a fleet in trouble can't list
+    if output is Output.TEXT:  # before the jobs, which an unhealthy fleet can't list
         _print_row("fleet", _KINDS[kind] if left is None else _LINGERING.format(left=duration(left)))
         if process is not None:
             _print_row("process", f"{process.pid}, up for {duration(time.time() - process.create_time())}")

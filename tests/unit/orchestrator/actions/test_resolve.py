@@ -34,9 +34,9 @@ from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit
 from codeconvoy.workers.merge.object_store import file_entry
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot
 from codeconvoy.workers.tasks.merges.sides import MergeSides
-from tests.support.git_repos import commit, repository, tree_of
-from tests.support.memory_fleet import CODEC, MemoryFleet, replacing
+from tests.support.samples.git_repos import commit, repository, tree_of
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, replacing
 
 Files = Mapping[str, bytes]
 FILES = {"a.py": b"x = 1\n\n\n\ny = 1\n", "b.py": b"z = 1\n"}
@@ -213,7 +213,7 @@ def test_a_clean_merge_that_was_refused_is_a_clash() -> None:
 
 def test_no_content_is_asked_for_if_nothing_clashes() -> None:
     found = opened_trees({"a": b"1\n2\n3\n4\n"}, {"a": b"0\n2\n3\n4\n"}, {"a": b"1\n2\n3\n5\n"})
-    with pytest.raises(BadInput, match="no file clashes"):
+    with pytest.raises(BadInput, match="no file conflicts"):
         choose(found, lambda _: b"mine\n")
     assert landed(found, take(found, ours=False)) == {"a": b"0\n2\n3\n5\n"}
 

@@ -22,8 +22,8 @@ from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from codeconvoy.workers.runtime.projection import job_fields as job_states
-from tests.support.job_world import JOB, JobWorld, spec
+from codeconvoy.workers.runtime.projection import job_layout as job_states
+from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 CODEC, TOPICS = Codec.create(), Topics()
 
@@ -87,7 +87,7 @@ def test_a_job_comes_back_as_it_was_stored() -> None:
     assert next_wait(loaded) == next_wait(world.state)
     assert load({}) == JobState(job_id=JOB)
     one = next(name for name in fields if name.startswith("k:"))
-    with pytest.raises(TornState, match="something is missing"):
+    with pytest.raises(TornState, match="is incomplete"):
         load({name: value for name, value in fields.items() if name != one})
 
 

@@ -14,16 +14,16 @@ from codeconvoy.orchestrator.service.submissions import MAX_KEY_BYTES, Submissio
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.replies import MAX_WAITING
 from codeconvoy.schemas.job.step import AnswerSubmission, Command
+from codeconvoy.schemas.job.submission_replies import MAX_WAITING
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.submissions import MAX_CHARS, answer_to
 from codeconvoy.schemas.topics import MAX_MESSAGE_BYTES, MAX_RECORD_BYTES, Topics
 from codeconvoy.workers.roles.registry import load_roles
-from codeconvoy.workers.runtime.bus.limits import key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from tests.support.job_world import JOB, JobWorld, spec
+from codeconvoy.workers.runtime.bus.record_limits import key_text
+from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 CODEC, TOPICS, ROLES = Codec.create(), Topics(), load_roles()
 GOOD: Mapping[str, Any] = {
@@ -82,7 +82,7 @@ BAD: Mapping[str, tuple[bytes, str, str]] = {
     "a number": (b"7", "job", "not a mapping"),
     "UTF-16": (text().decode().encode("utf-16"), "job", "not UTF-8"),
     "Latin-1": (json.dumps({**GOOD, "goal": "é"}, ensure_ascii=False).encode("latin-1"), "job", "not UTF-8"),
-    "half a character": (text(goal="\ud800"), "goal", "half a character"),
+    "half a character": (text(goal="\ud800"), "goal", "an unpaired surrogate"),
     "a name twice": (b'{"goal": "a", "goal": "b"}', "goal", "given twice"),
     "NaN": (text(budget={"usd": float("nan")}), "budget.usd", "nan is out of range"),
     "NaN for a text": (text(goal=float("inf")), "goal", "got `float`"),
@@ -95,7 +95,7 @@ BAD: Mapping[str, tuple[bytes, str, str]] = {
     "a relative path": (text(repository="shop"), "repository", "relative path"),
     "a home that does not exist": (text(repository="~nobody-here/x"), "repository", "relative path"),
     "an endless path": (text(repository="a" * 10_000), "repository", "10,000 characters"),
-    "half a character in a name": (text(**{"\ud800": 1}), "job", "half a character"),
+    "half a character in a name": (text(**{"\ud800": 1}), "job", "an unpaired surrogate"),
     "a nest": (text(files=json.loads("[" * 90 + "]" * 90)), "job", "nests deeper"),
     "an unknown role": (
         text(pipeline={"generate": ["isrot"]}),
@@ -103,7 +103,7 @@ BAD: Mapping[str, tuple[bytes, str, str]] = {
         "unknown role 'isrot'",
     ),
     "a huge one": (text(goal="x" * MAX_BYTES), "job", "bytes, more than"),
-    "a zero byte": (text(files=["*.py", "a\0b"]), "files[1]", "a zero byte"),
+    "a zero byte": (text(files=["*.py", "a\0b"]), "files[1]", "a NUL character"),
 }
 """What is submitted, the field that is named, and what is said of it."""
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from codeconvoy.orchestrator.ui.cli.terminal.events import notices
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import notices
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, EditWork
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 def imported(files=("a.py",), has_preflight=True, **fields):

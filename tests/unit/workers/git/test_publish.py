@@ -20,10 +20,10 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.publish import check_branch, move_branch
 from codeconvoy.workers.git.source import Remote
 from codeconvoy.workers.git.trailers import MAX_SUBJECT, Trailers, message, parse
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git import publish_changes
-from tests.support.git_repos import commit, git, repository, tree_of
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import commit, git, repository, tree_of
+from tests.support.worlds.git_world import GitWorld
 
 FILES = {"a.py": b"a\n", "docs/b.py": b"b\n", "docs/deep/c.py": b"c\n"}
 
@@ -269,7 +269,7 @@ def test_a_branch_that_git_can_t_hold_beside_another_is_refused(
     assert "can't be written" in world.refused(PublishWork())
     refusal = GitWorld(repo, branch=branch).open("*.py")
     assert isinstance(refusal, Void)
-    assert f"{there!r} is there" in refusal.reason
+    assert f"{there!r} exists" in refusal.reason
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ LISTED_SHARE = 4
 
 
 class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A definition on the map. What it is in comes before it."""
+    """A definition on the map. It comes after the classes that enclose it."""
 
     path: str
     line: int
@@ -67,21 +67,20 @@ class MapExcerpt:
 
 
 def budget(options: Mapping[str, str]) -> int:
-    """Return the tokens that a role's options allow for its map."""
     return int(options.get("map_tokens", DEFAULT_TOKENS))
 
 
 def distance(path: str, origin: str) -> int:
-    """Directories to go up and down from one file to another."""
-    one, other = path.split("/")[:-1], origin.split("/")[:-1]
+    """Count the steps up and down the directory tree from one file to another."""
+    folders, other = path.split("/")[:-1], origin.split("/")[:-1]
     common = 0
-    while common < min(len(one), len(other)) and one[common] == other[common]:
+    while common < min(len(folders), len(other)) and folders[common] == other[common]:
         common += 1
-    return len(one) + len(other) - 2 * common
+    return len(folders) + len(other) - 2 * common
 
 
 def nearest(paths: Iterable[str], origin: str) -> list[str]:
-    """Paths, those nearest to a file first."""
+    """Sort paths by their distance from a file."""
     return sorted(paths, key=lambda path: (distance(path, origin), path))
 
 
@@ -91,28 +90,28 @@ def make(
     """Return the map for a task.
 
     Args:
-        outlines: of the files that are looked at, by path; empty ones where a language is not known.
+        outlines: the outline of each candidate file, by path; empty for an unknown language.
         path: the task's file.
         own: the further files that it names.
-        goal: of the task.
-        size: what is to be shown of it, in tokens.
-        files: how many there are, those that are not looked at among them.
+        goal: the task's goal.
+        size: the limit of the map, in tokens.
+        files: the number of files, including those that are not candidates.
     """
     limit = tokens.room(KEPT_TIMES * size)
     ranked = rank(outlines, (path, *own), goal)
     kept, used = list[Line](), 0
     seen: set[tuple[str, int]] = set()
-    for each in ranked:
+    for item in ranked:
         if used > limit:
             break
-        if each.path == path:
+        if item.path == path:
             continue
-        for number in _chain(outlines[each.path].definitions, each.number):
-            if (each.path, number) not in seen:
-                seen.add((each.path, number))
-                found = outlines[each.path].definitions[number]
-                kept.append(Line(each.path, found.line, found.text))
-                used += _bytes(found.text)
+        for number in _chain(outlines[item.path].definitions, item.number):
+            if (item.path, number) not in seen:
+                seen.add((item.path, number))
+                definition = outlines[item.path].definitions[number]
+                kept.append(Line(item.path, definition.line, definition.text))
+                used += _bytes(definition.text)
     others = [other for other in nearest(outlines, path) if other != path]
     return RepoMap(
         tokens=size,
@@ -125,11 +124,11 @@ def make(
 
 def _chain(definitions: Sequence[Definition], number: int) -> list[int]:
     """Return the classes that a definition is in, the outermost first, and itself."""
-    found: list[int] = []
+    numbers: list[int] = []
     while number >= 0:
-        found.append(number)
+        numbers.append(number)
         number = definitions[number].within
-    return found[::-1]
+    return numbers[::-1]
 
 
 def show(whole: RepoMap, limit: int, in_full: Collection[str]) -> MapExcerpt:
@@ -174,7 +173,7 @@ def _drawn(lines: Iterable[Line]) -> list[str]:
 
 
 def _fitting(texts: Iterable[str], limit: int) -> list[str]:
-    """Return the first ones that fit, a line each."""
+    """Return the first texts that fit into `limit`, one a line."""
     kept, used = list[str](), 0
     for text in texts:
         used += _bytes(text)

@@ -20,8 +20,8 @@ from typing import NoReturn
 
 from .child import start
 from .launch_plan import LaunchPlan
-from .plan import SetUpError, libc, write_setting
-from .usage import descendants, measure
+from .places import SetUpError, libc, write_setting
+from .process_usage import descendants, measure
 
 INTERRUPTS = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: signal.SIGTERM}
 """Maps a signal to this process to the signal that the command's process group gets."""
@@ -79,7 +79,7 @@ class _Child:
             def ask_parent() -> None:
                 os.write(asking[1], b"?")
                 if not os.read(answering[0], 1):
-                    os._exit(1)  # the parent has said why
+                    os._exit(1)  # the parent has reported the cause
 
             start(plan, command, ask_parent)
         except (OSError, SetUpError, ValueError) as error:
@@ -105,7 +105,7 @@ class _Watch:
     """The limits of a running command that the kernel does not enforce."""
 
     def __init__(self, plan: LaunchPlan, written: int, held: Collection[str]) -> None:
-        """Watch those that are not `held`; `written` is a descriptor of the file system it writes to."""
+        """Watch the limits that are not `held`. `written` is a descriptor of the command's file system."""
         self._plan, self._written = plan, written
         self._limits = {"memory", "processes"} - set(held)
         self._filled = self._bytes_in_files()
@@ -115,8 +115,8 @@ class _Watch:
     def _bytes_in_files(self) -> int:
         if not self._plan.namespaces:
             return 0  # on the host's disk
-        about = os.fstatvfs(self._written)
-        return (about.f_blocks - about.f_bfree) * about.f_frsize
+        status = os.fstatvfs(self._written)
+        return (status.f_blocks - status.f_bfree) * status.f_frsize
 
     @property
     def needed(self) -> bool:
@@ -179,7 +179,7 @@ _SIGNALS = (signal.SIGCHLD, signal.SIGTERM, *INTERRUPTS)
 
 
 def _run(plan: LaunchPlan, command: list[str]) -> int:
-    """Start the child, do for it what only a process outside can, and wait for its end."""
+    """Start the child, serve its requests from outside the sandbox, and wait for its end."""
     child = _Child(plan, command)
     child.wait_until_asked()
     root = f"/proc/{child.pid}/root" if plan.namespaces else ""
@@ -199,7 +199,7 @@ def main(argv: list[str]) -> NoReturn:
     """Run the command `argv[2:]` by the plan `argv[1]`, and exit as it did (128 + N: ended by signal N)."""
     plan = LaunchPlan(*json.loads(argv[1]))
     signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
-    libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # no process of the command gets away from below us
+    libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # adopt orphans, so that no process escapes
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
     if os.getppid() != plan.worker:
         sys.exit(1)  # it was killed before that

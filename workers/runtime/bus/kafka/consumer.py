@@ -31,7 +31,6 @@ from codeconvoy.workers.runtime.bus.kafka.client import (
 from codeconvoy.workers.runtime.bus.kafka.member_state import MemberState
 from codeconvoy.workers.runtime.bus.kafka.rebalances import Rebalances
 from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
-from codeconvoy.workers.runtime.bus.limits import check_limits
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
     Consumer,
@@ -39,13 +38,14 @@ from codeconvoy.workers.runtime.bus.protocol import (
     Record,
     TopicPartition,
 )
+from codeconvoy.workers.runtime.bus.record_limits import check_limits
 
 _SLICE_SECONDS, _IDLE_SLICE_SECONDS = 0.02, 0.5
 """The shortest and the longest wait for a record. It can't be interrupted, so other requests wait, too."""
 _IDLE_SHARE = 0.04
 """Each wait costs CPU, so it grows to this share of the time since the last record."""
 _IDLE_POLL_SECONDS = 2.0
-"""A caller that polls for so long has no task in flight."""
+"""A caller that polls for this long has no task in flight."""
 _LEAVE_SECONDS = 5.0
 _LEFT_OVER = 1_000
 """Records that are fetched and dropped at a time while the member leaves."""
@@ -96,7 +96,7 @@ class KafkaConsumer(Consumer):
             self._state,
             self._owner,
             is_leaving=lambda: self.is_closed or self._is_replacing,
-            keeps_lost=lambda: outlasts_outages and self._check.is_away,
+            keeps_lost=lambda: outlasts_outages and self._check.is_down,
         )
         self._outlasts_outages = outlasts_outages
         self._is_classic = settings.get("group.protocol") != "consumer"
@@ -122,8 +122,8 @@ class KafkaConsumer(Consumer):
 
     @property
     @override
-    def is_broker_away(self) -> bool:
-        return self._check.is_away
+    def is_broker_down(self) -> bool:
+        return self._check.is_down
 
     @override
     async def poll(self, max_records: int, timeout: float) -> Sequence[Record]:
@@ -160,12 +160,12 @@ class KafkaConsumer(Consumer):
         check_limits((), offsets)
         deadline = time.monotonic() + _COMMIT_SECONDS
         step = partial(self._commit, offsets, self._state.losses)
-        while not self.is_broker_away and time.monotonic() < deadline:
+        while not self.is_broker_down and time.monotonic() < deadline:
             if await self._owner.run(step):
                 return
             step = partial(self._is_confirmed, offsets)
             await asyncio.sleep(_SLICE_SECONDS)
-        raise Unavailable("Kafka", "a commit of offsets was not answered", "They are committed later")
+        raise Unavailable("Kafka", "an offset commit timed out", "It will be retried")
 
     @override
     async def seek(self, partition: TopicPartition, offset: int) -> None:
@@ -173,11 +173,13 @@ class KafkaConsumer(Consumer):
 
     @override
     async def pause(self, partitions: Sequence[TopicPartition]) -> None:
-        await self._owner.run(lambda: self._consumer.pause([as_kafka(one) for one in partitions]))
+        await self._owner.run(lambda: self._consumer.pause([as_kafka(partition) for partition in partitions]))
 
     @override
     async def resume(self, partitions: Sequence[TopicPartition]) -> None:
-        await self._owner.run(lambda: self._consumer.resume([as_kafka(one) for one in partitions]))
+        await self._owner.run(
+            lambda: self._consumer.resume([as_kafka(partition) for partition in partitions])
+        )
 
     @override
     async def close(self) -> None:
@@ -215,12 +217,12 @@ class KafkaConsumer(Consumer):
             return
         # Tasks in flight survive an outage only if it is noticed before the session ends.
         has_tasks = self._outlasts_outages and timeout < _IDLE_POLL_SECONDS
-        gone = self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)
-        if gone is not None and self._outlasts_outages:
-            logger.warning("replacing a client that no longer reaches the broker: %s", gone.str())
+        failure = self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)
+        if failure is not None and self._outlasts_outages:
+            logger.warning("replacing a client that no longer reaches the broker: %s", failure.str())
             self._replace_client()
-        elif gone is not None:
-            self._state.fail(as_bus_error(gone))
+        elif failure is not None:
+            self._state.fail(as_bus_error(failure))
 
     def _replace_client(self) -> None:
         """Join the group with a new client. The listener loses its partitions, but not its running tasks."""
@@ -256,8 +258,8 @@ class KafkaConsumer(Consumer):
         # After _MAX_POLL_EXCEEDED `lost` is called, and the next poll joins the group again.
         if not is_retriable(error) and error.code() != KafkaError._MAX_POLL_EXCEEDED:
             at = f" ({message.topic()}-{message.partition()})" if message.topic() else ""
-            found = as_bus_error(error)
-            self._state.failure = type(found)(f"{found}{at}")
+            bus_error = as_bus_error(error)
+            self._state.failure = type(bus_error)(f"{bus_error}{at}")
 
     def _on_error(self, error: KafkaError) -> None:
         # All else the client gets over by itself, or it comes as a message's error.
@@ -272,7 +274,7 @@ class KafkaConsumer(Consumer):
         # members it takes offsets from anybody. A partition may have been taken away and given back while
         # this call waited for the thread: its offsets are those of the earlier assignment.
         if losses != self._state.losses or not offsets.keys() <= self._state.starts.keys():
-            raise Fenced("a partition was taken away from this consumer")
+            raise Fenced("a partition was revoked from this consumer")
         if generation(self._consumer.consumer_group_metadata()) < 0:
             raise Fenced("this consumer is not in its group")
         for at, committed in offsets.items():
@@ -299,7 +301,7 @@ class KafkaConsumer(Consumer):
                 raise as_bus_error(error.args[0]) from error
             return False
         if {from_kafka(at): Committed(at.offset, at.metadata or "") for at in stored} != offsets:
-            raise Fenced("the group has not taken these offsets")
+            raise Fenced("the group did not accept these offsets")
         self._state.sent.update((at, {committed}) for at, committed in offsets.items())
         return True
 

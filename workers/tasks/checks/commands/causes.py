@@ -14,12 +14,17 @@ _MAX_LINE_CHARS = 1_000
 """The rest of a line is not searched, so that no pattern takes long."""
 
 _FAILED_TESTS = gather(lambda ecosystem: ecosystem.failed_tests)
-_ERRORS = (
+_SOURCE_ERRORS = (
     r"(?:\[ERROR\] |e: )?\S+\.\w+(?::\d+|:\[\d+,\d+\]|\(\d+,\d+\)).{0,12}\b(?i:error)\b",  # compilers, mypy
     r"\[ERROR\] \S+\.\w+:\[\d+,\d+\]|\S+\.go:\d+:\d+: |\S+\.py:\d+:\d+: [A-Z]+\d+ ",  # javac, Go, linters
+    r"\d+:\d+ +error +\S|[A-Z]{1,4}\d{3,4} \S",  # ESLint, Ruff
+    r"error\[E\d+\]: |(?:Syntax|Indentation)Error: (?!.*JSON)",  # rustc, interpreters
+)
+"""Errors that a tool finds in the source without running it."""
+_ERRORS = (
+    *_SOURCE_ERRORS,
     r"[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::|$)|panic: |thread '.*' .*panicked at ",
     r"(?:error|fatal|ERROR|FATAL)(?:\[\w+\])?: ",
-    r"\d+:\d+ +error +\S|[A-Z]{1,4}\d{3,4} \S",  # ESLint, Ruff
 )
 _SUMMARY = re.compile("|".join((r"\W*$", *gather(lambda ecosystem: ecosystem.last_lines))))
 """Lines with which tools end, whatever has failed."""
@@ -30,18 +35,21 @@ def find_cause(output: str) -> str:
     if tests := find_failed_tests(output):
         return describe_failed(tests)
     lines = _unmarked_lines(output)
-    errors = (found.string for found in _matches(_ERRORS, lines))
+    errors = (match.string for match in _matches(_ERRORS, lines))
     others = (line for line in reversed(lines) if not _SUMMARY.match(line))
     return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else ""))
 
 
 def find_failed_tests(output: str) -> list[str]:
-    """Return the tests that an output reports as failed."""
-    return list(dict.fromkeys(found[1] for found in _matches(_FAILED_TESTS, _unmarked_lines(output))))
+    return list(dict.fromkeys(match[1] for match in _matches(_FAILED_TESTS, _unmarked_lines(output))))
+
+
+def has_source_error(output: str) -> bool:
+    """Return whether a compiler or a linter has found fault with the source."""
+    return any(_matches(_SOURCE_ERRORS, _unmarked_lines(output)))
 
 
 def describe_failed(tests: Sequence[str]) -> str:
-    """Name the first of some failed tests."""
     names = [shorten(test, MAX_CAUSE_CHARS // 2) for test in tests[:NAMED_TESTS]]
     shown = max(count for count in range(1, NAMED_TESTS + 1) if len("".join(names[:count])) <= 200)
     return f"{first_names([*names, *tests[NAMED_TESTS:]], shown)} failed"
@@ -65,4 +73,4 @@ def _unmarked_lines(output: str) -> list[str]:
 
 def _matches(patterns: Sequence[str], lines: Sequence[str]) -> Iterator[re.Match[str]]:
     compiled = [re.compile(pattern) for pattern in patterns]
-    return (found for line in lines for pattern in compiled if (found := pattern.match(line)))
+    return (match for line in lines for pattern in compiled if (match := pattern.match(line)))

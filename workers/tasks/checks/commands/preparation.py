@@ -12,15 +12,15 @@ from pathlib import Path
 from codeconvoy.schemas.errors import AgentError, DownloadFailed
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.ecosystems.failures import NO_VERSIONS, transient_failure
-from codeconvoy.workers.isolation.checkouts.build_caches import WarmStart
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import (
+from codeconvoy.workers.isolation.prepared.build_caches import WarmStart
+from codeconvoy.workers.isolation.prepared.cache import PreparedCache
+from codeconvoy.workers.isolation.prepared.inputs import (
     digest,
     name_differences,
     select_inputs,
     versions,
 )
-from codeconvoy.workers.isolation.checkouts.prepare_writes import WriteFinder
-from codeconvoy.workers.isolation.checkouts.prepared import (
+from codeconvoy.workers.isolation.prepared.prepared import (
     INPUTS,
     OUTPUT,
     Manifest,
@@ -28,13 +28,13 @@ from codeconvoy.workers.isolation.checkouts.prepared import (
     measure,
     store_files,
 )
-from codeconvoy.workers.isolation.checkouts.prepared_cache import PreparedCache
-from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.prepared.writes import WriteFinder
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
-from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
+from codeconvoy.workers.isolation.sandbox.launcher.places import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
 from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.causes import find_cause, shorten
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
@@ -148,17 +148,17 @@ class Preparations:
         run = _Run(command, tree, directory, key, selected, log)
         # Agents that start together wait for one run. Checks of different edits don't wait for each other.
         async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
-            found = None if fresh else await asyncio.to_thread(self._find, run)
-            if found is None:
+            cached = None if fresh else await asyncio.to_thread(self._find, run)
+            if cached is None:
                 await log.announce_prepare(
                     _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
                 )
-                made = await self._make_with_retries(run)
-                await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, made.manifest))
-                return made
-        log.write(await asyncio.to_thread((found.directory / OUTPUT).read_bytes))
+                prepared = await self._make_with_retries(run)
+                await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, prepared.manifest))
+                return prepared
+        log.write(await asyncio.to_thread((cached.directory / OUTPUT).read_bytes))
         log.note("[reused: none of its inputs has changed]")
-        return found
+        return cached
 
     async def warm_start(
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""

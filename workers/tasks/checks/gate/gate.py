@@ -6,7 +6,7 @@ it may die at any moment, and two of them may serve one workspace.
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -17,16 +17,16 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.gate_records import Basis, CheckFailed, CheckOutcome, GateSettings, HeadChecked
 from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.tasks.checks.commands.causes import NAMED_TESTS, describe_failed, shorten
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.gate.bursts import burst_wait
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
 from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
@@ -50,6 +50,24 @@ BATCH_SIZE = 8
 """The most proposals in a stack, unless more checks than that run at once."""
 MAX_REMEMBERED = 64
 """Workspaces whose runs a worker remembers."""
+
+
+SHARE, MAX_GAP_SECONDS = 0.15, 3.0
+"""Proposals belong to one burst if they are at most this share of a check apart, and at most this time."""
+
+
+def burst_wait(queued_at: Iterable[int], now: int, check_seconds: float) -> float:
+    """Return the seconds until a burst is over; 0 if there is none. Times are in milliseconds.
+
+    A proposal that comes alone never waits. One that just misses a run would wait for all of it, and then
+    need its own.
+    """
+    gap = min(SHARE * check_seconds, MAX_GAP_SECONDS)
+    match sorted(queued_at)[-2:]:
+        case [before, last] if (last - before) / 1000 < gap:
+            return min(gap, max(0.0, gap - (now - last) / 1000))  # the author's clock may be ahead
+        case _:
+            return 0.0
 
 
 class Gate:
@@ -97,7 +115,9 @@ class Gate:
                 return head
             known, entries = len(head.gate.queue), {*memory.stacked, *head.gate.queue}
             if not (
-                seconds := burst_wait((one.since for one in entries), self._writer.now(), memory.last_pass)
+                seconds := burst_wait(
+                    (entry.since for entry in entries), self._writer.now(), memory.last_pass
+                )
             ):
                 return head
             await asyncio.sleep(seconds)
@@ -283,18 +303,24 @@ class Gate:
         return all(item.entry in now.gate.queue for item in stack.items[:size])
 
     async def _reject_first(self, stack: Stack, blame: BlameFirst) -> None:
-        head, entry, found = stack.head, stack.items[0].entry, blame.regressions
-        output, cause = blame.run.output, blame.run.cause
-        if lost := sorted(found.lost):
+        head, entry, regressions = stack.head, stack.items[0].entry, blame.regressions
+        output, cause, named = blame.run.output, blame.run.cause, blame.run.name_failed_tests()
+        if lost := sorted(regressions.lost):
             output += f"\n\nTests that run only without it: {', '.join(self._checks.test_names(lost))}"
-            cause = shorten(f"{first_names(lost, NAMED_TESTS)} did not run")
-        if tests := sorted(found.failed):
+            cause, named = shorten(f"{first_names(lost, NAMED_TESTS)} did not run"), []
+        if tests := sorted(regressions.failed):
             output += f"\n\nTests that fail only with it: {', '.join(self._checks.test_names(tests))}"
-            cause = describe_failed(tests)
+            cause, named = describe_failed(tests), tests
         if blame.is_unproven:
             cause = "it fails without the change too, and its merge lands only with a check that passes"
-        cause = self._checks.clean(cause)
-        failed = CheckFailed(head=head.changes, proposal=entry.proposal, output=output, cause=cause)
+            named = []
+        failed = CheckFailed(
+            head=head.changes,
+            proposal=entry.proposal,
+            output=output,
+            cause=self._checks.clean(cause),
+            failed_tests=FailedTests.of(named, self._checks.clean),
+        )
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
         )
@@ -302,8 +328,10 @@ class Gate:
     async def _write(self, records: Sequence[ProposalRecord]) -> None:
         """Write records in this worker's name, and together, so that a batch is seldom interrupted."""
         own = [
-            self._writer.of_round(one.workspace, one.job_id, one.task_id, one.round, one.payload)
-            for one in records
+            self._writer.of_round(
+                record.workspace, record.job_id, record.task_id, record.round, record.payload
+            )
+            for record in records
         ]
         for record in own:
             await self._workspaces.cache_contents(record)

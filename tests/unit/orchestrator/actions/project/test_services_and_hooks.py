@@ -13,7 +13,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.isolation.services.presets import variables_of
+from codeconvoy.workers.isolation.services.ready_made import variables_of
 
 GITHUB = """
 env: {DB_NAME: shop, SECRET_KEY: x}
@@ -146,7 +146,7 @@ def test_convoy_toml_keeps_services_and_moves_their_commands(tmp_path):
         ("[services.'a b']", "'a b' is not a valid name"),
         ("[services.redis]\nvariables.PATH = '/x'", "the sandbox sets PATH"),
         ("[services.redis]\nvariables.'A=B' = ''", "'A=B' is not a valid name"),
-        ('[services.redis]\nvariables.A = "\\u0000"', "zero byte"),
+        ('[services.redis]\nvariables.A = "\\u0000"', "NUL character"),
         ("[services.postgres]\nvariables.PGPORT = '80'", "'80' is not a port"),
         ("[services.postgres]\nvariables.URL = 'postgres://a:b/c'", "Correct the port or the URL"),
         (f"[services.redis]\nready = '{'x' * 8001}'", "over 8,000 characters"),

@@ -8,8 +8,12 @@ from msgspec.structs import replace as replace_state
 from prometheus_client import CollectorRegistry
 from redis.asyncio import Redis
 
-from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade
-from codeconvoy.orchestrator.admin.operations.model_health import call_models, look_at_models, look_at_servers
+from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade
+from codeconvoy.orchestrator.admin.operations.model_health import (
+    call_models,
+    diagnose_models,
+    diagnose_servers,
+)
 from codeconvoy.orchestrator.fleet.connection import Connection
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.roles import NextProvider, Role, RoleKind
@@ -18,13 +22,13 @@ from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.providers.dialect import Dialect
 from codeconvoy.workers.llm.safeguards import chain as chains
 from codeconvoy.workers.llm.safeguards.breaker import BreakerState
-from codeconvoy.workers.llm.safeguards.chain import Chain, shared_cells
+from codeconvoy.workers.llm.safeguards.chain import Chain, shared_states
 from codeconvoy.workers.llm.safeguards.concurrency import RunningRequests
 from codeconvoy.workers.llm.safeguards.rate_limit import LineState
-from tests.support.llm_server import ModelServer
-from tests.support.models_endpoint import KEY, endpoint
-from tests.support.ports import CLOSED_PORT
-from tests.support.scripted_provider import Server, request
+from tests.support.models.llm_server import ModelServer
+from tests.support.models.models_endpoint import KEY, endpoint
+from tests.support.models.scripted_provider import Server, request
+from tests.support.servers.ports import CLOSED_PORT
 from tests.support.waits import WAIT_SECONDS
 
 KEYS = {"openai": KEY, "anthropic": KEY}
@@ -38,13 +42,13 @@ def connection(redis_url: str, prefix: str) -> Connection:
 
 
 async def look(found: Connection | None, *roles: Role) -> list[Finding]:
-    return [finding async for finding in look_at_models(roles, KEYS, found)]
+    return [finding async for finding in diagnose_models(roles, KEYS, found)]
 
 
 async def open_for(redis: Redis, prefix: str, server: str, ago: float) -> None:
     """Open a breaker so many seconds ago."""
-    cells = shared_cells(redis, prefix, "breaker", BreakerState)
-    await cells.change(server, lambda state, now: (BreakerState(3, now - ago), None))
+    states = shared_states(redis, prefix, "breaker", BreakerState)
+    await states.change(server, lambda state, now: (BreakerState(3, now - ago), None))
 
 
 def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -> None:
@@ -53,20 +57,20 @@ def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -
         paced = replace(FIRST, name="c", options={**UNASKED, "requests_per_minute": "60"})
         rules = Role("d", RoleKind.EDIT, "", "codemod")
         shared, *models = await look(found, FIRST, replace(FIRST, name="e"), BOTH, paced, rules)
-        assert shared.grade is Grade.GOOD and "in Redis" in shared.says
+        assert shared.grade is Grade.GOOD and "through Redis" in shared.says
         assert [finding.says for finding in models] == [
             "a, e: openai:m CLOSED, no rate set",
             "b: openai:m CLOSED, no rate set; then anthropic:n CLOSED, no rate set",
             "c: openai:m CLOSED, 60 requests a minute",
         ]
         await open_for(redis, prefix, "openai:m", 1.0)
-        lines = shared_cells(redis, prefix, "line", LineState)
+        lines = shared_states(redis, prefix, "line", LineState)
         await lines.change("openai:m", lambda s, now: (LineState(share=0.5, closed_until=now + 500), None))
         _, alone, helped, slow = await look(found, FIRST, BOTH, paced)
         assert alone.grade is Grade.BAD and "s more, after 3 failures in a row" in alone.says
         assert "[[roles.a.next]]" in alone.remedy
         assert helped.grade is Grade.NOTE and "asked meanwhile" in helped.remedy
-        assert "30 requests a minute (50% of what is set" in slow.says and "a line of " in slow.says
+        assert "30 requests a minute (50% of what is set" in slow.says and "a queue of " in slow.says
         [state] = alone.models
         assert (state.provider, state.breaker, state.failures) == ("openai:m", "open", 3)
         assert 0 < state.open_seconds <= 29 and 400 < state.line_seconds <= 500
@@ -81,9 +85,9 @@ def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -
 def test_why_the_last_call_failed_and_what_a_server_does_not_take(redis_url: str, prefix: str) -> None:
     async def go() -> None:
         redis, found = open_redis(redis_url), connection(redis_url, prefix)
-        breakers = shared_cells(redis, prefix, "breaker", BreakerState)
-        dialects = shared_cells(redis, prefix, "dialect", Dialect)
-        places = shared_cells(redis, prefix, "places", RunningRequests)
+        breakers = shared_states(redis, prefix, "breaker", BreakerState)
+        dialects = shared_states(redis, prefix, "dialect", Dialect)
+        places = shared_states(redis, prefix, "places", RunningRequests)
         await breakers.change("openai:m", lambda s, now: (BreakerState(cause="no finish reason"), None))
         await dialects.change("openai:m", lambda s, now: (Dialect(("seed", "store")), None))
         await places.change(
@@ -107,7 +111,7 @@ def test_why_the_last_call_failed_and_what_a_server_does_not_take(redis_url: str
 def test_a_redis_that_is_away_is_said() -> None:
     port = CLOSED_PORT
     [finding] = asyncio.run(look(connection(f"redis://127.0.0.1:{port}/0", "p"), FIRST))
-    assert finding.grade is Grade.NOTE and "of its own" in finding.says and finding.remedy
+    assert finding.grade is Grade.NOTE and "its own breakers" in finding.says and finding.remedy
 
 
 def test_keys_and_models_are_looked_up_and_nobody_without_a_model_is_spoken_of() -> None:
@@ -121,7 +125,7 @@ def test_keys_and_models_are_looked_up_and_nobody_without_a_model_is_spoken_of()
             assert known.grade is Grade.GOOD and known.says.endswith(":m")
             server.status = 503
             [note] = await look(None, role)
-            assert note.grade is Grade.NOTE and "can't be asked" in note.says and note.remedy
+            assert note.grade is Grade.NOTE and "could not be queried" in note.says and note.remedy
 
     asyncio.run(go())
 
@@ -175,7 +179,7 @@ def test_the_state_of_a_breaker_is_a_metric_in_every_process(
 
 def test_servers_and_assumed_prices_are_named() -> None:
     options = {"base_url": "https://user:password@gateway.invalid/v1"}
-    servers, price = look_at_servers([replace(FIRST, model="gpt-9-astra", options=options)])
+    servers, price = diagnose_servers([replace(FIRST, model="gpt-9-astra", options=options)])
     assert servers.says == "a: gateway.invalid"
     assert price.grade is Grade.NOTE and "gpt-9-astra has no list price" in price.says
 

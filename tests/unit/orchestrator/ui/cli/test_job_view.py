@@ -8,7 +8,7 @@ import pytest
 
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.ui.cli.commands.tasks import TaskFilter
-from codeconvoy.orchestrator.ui.cli.terminal.events import verbose_events
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import verbose_events
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.as_json import job_json
@@ -23,8 +23,8 @@ from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSub
 from codeconvoy.schemas.job_spec import Budget, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, TestWork
-from codeconvoy.workers.agents.coding.progress import Activity
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from codeconvoy.workers.coding.turns.activities import Activity
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
 def standstill(job: JobState, running: list[str]) -> str:
@@ -222,7 +222,7 @@ def test_delays_are_shown_as_they_come_a_line_for_each_cause() -> None:
     assert list(verbose_events(JobView(world.state), JobView(world.state))) == []
     delayed, working = world.state, before
     assert standstill(delayed, ["generator"]).startswith("generator: 2 tasks delayed: HTTP 503")
-    assert "None is seen of generator" in standstill(working, ["git"])
+    assert "None was found for generator" in standstill(working, ["git"])
     assert standstill(working, ["generator"]).startswith("Waiting for role generator")
 
 

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.schemas.errors import BadInput
-from tests.support.git_repos import git, repository
+from tests.support.samples.git_repos import git, repository
 
 DEFAULTS = 'agent = ["codex", "aider"]\nprepare = "make"\ncheck = "make test"\nbudget = 5\nparallel = 2\n'
 
@@ -149,7 +149,7 @@ def test_several_goals_stay_several(repo, line):
         ("'Add paging' please", "'please' would be a goal"),
         ("'Add types to' web/src/a.js convoy.toml", "'web/src/a.js' would be a goal"),
         ("“Add paging”", "without quotes"),
-        ("—budget 5 'Add paging'", "no hyphen"),
+        ("—budget 5 'Add paging'", "not a hyphen"),
         ("15", "is a number"),  # after --issue 12
         ("jbo.yaml", "there is no file"),
         ("status", "is a command"),

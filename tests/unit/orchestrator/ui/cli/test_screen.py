@@ -15,7 +15,7 @@ from rich.console import Console
 
 from codeconvoy.orchestrator.ui.cli.common import stderr, stdout
 from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
-from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
@@ -25,11 +25,12 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec
+from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Asked, Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from codeconvoy.schemas.workspace.state import GateState
-from codeconvoy.workers.agents.coding.progress import Activity
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from codeconvoy.workers.coding.turns.activities import Activity
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 SNAPSHOTS = Path(__file__).parents[4] / "data" / "screens"
 ROLES = ("claude-code", "codex")
@@ -89,7 +90,8 @@ def five_goals() -> JobView:
     )
     land(world, paging, 0.36, "api.py", "page.html")
     land(world, banner, 0.31, "page.html", merged_by=Strategy.THREE_WAY)
-    world.answer(rename, AnswerKind.SENT_BACK, check_output="E", check_cause="t.py::test_invoice failed")
+    tests = FailedTests(names=("t.py::test_invoice",), count=1)
+    world.answer(rename, AnswerKind.SENT_BACK, check_output="E", failed_tests=tests)
     world.answer(prices, result=RATES)
     running = Activity(step="Bash pytest tests/test_cart.py --count 100 --exitfirst", cost_usd=0.8)
     return view_of(world, **{flaky.task_id: running, rename.task_id: Activity(cost_usd=0.95)})

@@ -17,9 +17,9 @@ from codeconvoy.workers.agents.model.edit_format import EditFlaw
 from codeconvoy.workers.agents.validators import Validator
 from codeconvoy.workers.llm.provider import Call, Origin, Reply, Stop, reply_of
 from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
-from tests.support import contexts
-from tests.support.llm_server import CUT, ModelServer, helpful
-from tests.support.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
+from tests.support.agents import contexts
+from tests.support.models.llm_server import CUT, ModelServer, helpful
+from tests.support.models.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
 
 BROKEN = GOOD.replace("return 2", "return (")
 BLANK = "a.py\n<<<<<<< WHOLE\n>>>>>>> WHOLE\n"
@@ -187,7 +187,7 @@ OTHER_WORDS = BAD.replace("SUMMARY: two", "SUMMARY: I tried again\n\nHere it is:
         ((BAD, OUTSIDE, BAD), Unusability.REPEATED, "same wrong answer twice", 3),
         (("Done!", "Done!"), Unusability.REPEATED, "neither a block", 2),
         (("Done!", "Done, I said.", "Really."), Unusability.FLAWED, "no usable answer in 3 tries", 3),
-        (("", ""), Unusability.EMPTY, "said nothing, in 2 tries", 2),
+        (("", ""), Unusability.EMPTY, "reply was empty, in 2 tries", 2),
         ((("", Stop.TOOLS), ("", Stop.TOOLS)), Unusability.REPEATED, "twice: The reply calls a tool", 2),
         (
             tuple((f"a.py\n<<<{i}", Stop.TRUNCATED) for i in range(3)),

@@ -17,7 +17,7 @@ from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, make
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.roles.factory import map_tokens
-from tests.support import contexts
+from tests.support.agents import contexts
 
 SOURCES = {
     "a.py": b"from b import helper\nhelper()\n",
@@ -142,6 +142,6 @@ def test_a_prompt_may_be_as_long_as_the_model_takes() -> None:
 def test_what_is_left_out_is_a_metric() -> None:
     registry = CollectorRegistry()
     metrics = ModelMetrics(registry)
-    metrics.saw(build(contexts.edit(map=a_map(files=10)), role()))
+    metrics.count_left_out(build(contexts.edit(map=a_map(files=10)), role()))
     name = "convoy_prompt_files_left_out_total"
     assert [registry.get_sample_value(name, {"of": of}) for of in ("shown", "mapped")] == [0, 6]

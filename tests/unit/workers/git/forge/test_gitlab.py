@@ -11,8 +11,8 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, PullRequestState, RepositoryName
-from tests.support.forge_stub import TOKEN, Failure, Reply
-from tests.support.gitlab_stub import PROJECT, gitlab_stub
+from tests.support.servers.forge_stub import TOKEN, Failure, Reply
+from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 
 SHOP, FORK = RepositoryName("acme/web", "shop"), RepositoryName("bot", "shop")
 TIP, BASE = "1" * 40, "0" * 40
@@ -96,7 +96,7 @@ def test_scopes_roles_and_forks_are_checked_without_writing(stub):
     ask(stub, lambda forge: forge.check_head(FORK))
     with pytest.raises(BadInput, match="role Developer"):
         ask(stub, lambda forge: forge.check_head(SHOP))
-    with pytest.raises(BadInput, match="is no fork"):
+    with pytest.raises(BadInput, match="is not a fork"):
         ask(stub, lambda forge: forge.check_head(RepositoryName("other", "shop")))
     with pytest.raises(BadInput, match=r"GITLAB_TOKEN: .*read_api.*scope `api`"):
         ask(stub, lambda forge: forge.check_access("main"))

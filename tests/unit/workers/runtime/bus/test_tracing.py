@@ -19,7 +19,7 @@ from opentelemetry.trace import SpanKind, StatusCode
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.actions.submit import submit
-from codeconvoy.orchestrator.admin.operations.dead_letters import told_by
+from codeconvoy.orchestrator.admin.operations.dead_letters import letters_in
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.schemas.errors import Unavailable
@@ -41,11 +41,11 @@ from codeconvoy.workers.runtime.bus.tracing import (
     context_in,
     trace_of,
 )
-from codeconvoy.workers.runtime.projection import job_fields as job_states
-from tests.support.git_repos import repository
-from tests.support.job_world import JOB, JobWorld, spec
-from tests.support.memory_fleet import CODEC, MemoryFleet, approving, replacing
-from tests.support.spans import Spans, attributes, context, parent, text_of, traceparent
+from codeconvoy.workers.runtime.projection import job_layout as job_states
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.job_world import JOB, JobWorld, spec
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing
+from tests.support.worlds.spans import Spans, attributes, context, parent, text_of, traceparent
 
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 GIVEN = f"00-{TRACE}-b7ad6b7169203331-01".encode()
@@ -335,7 +335,7 @@ def test_a_dead_letter_keeps_its_trace_until_it_is_put_back() -> None:
     record = Record("convoy.tasks.ones", 1, 7, "w:a", b"?", {TRACEPARENT: GIVEN})
     letter = dead_letter(CODEC, "convoy.dead-letters", record, "poison", "bug", 1, "ones", 5)
     [kept] = carried([letter], context_in(record.headers))
-    found = told_by([Record(kept.topic, 0, 0, kept.key, kept.value, kept.headers)], CODEC)
+    found = letters_in([Record(kept.topic, 0, 0, kept.key, kept.value, kept.headers)], CODEC)
     assert found["0/0"].context == {TRACEPARENT: GIVEN}
 
 

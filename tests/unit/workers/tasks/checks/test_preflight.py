@@ -11,7 +11,7 @@ from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
-from tests.support.git_repos import repository
+from tests.support.samples.git_repos import repository
 
 pytestmark = pytest.mark.sandbox
 
@@ -118,6 +118,11 @@ def test_a_broken_environment_is_no_red_base(tmp_path, code, thing, setting):
     assert setting in result.remedy
 
 
+def test_a_missing_server_is_found_in_any_named_check(tmp_path):
+    result = preflight(tmp_path, {"api": "echo connect ECONNREFUSED; false", "lint": "false"})
+    assert not result.executed and "the check needs a server" in result.reason
+
+
 @pytest.mark.parametrize("code", ["{}['SHOP_KEY']", "open('never-written.log')"])
 def test_a_bug_that_resembles_a_broken_environment_is_a_red_base(tmp_path, code):
     assert preflight(tmp_path, f'python3 -c "{code}"').executed
@@ -152,6 +157,7 @@ def test_a_missing_start_folder_is_named(tmp_path):
         "E   ModuleNotFoundError: No module named 'shop.cart'\n1 error",
         "Error: Cannot find module './shop'",
         "ModuleNotFoundError: No module named 'cart'",
+        "error: failed to fetch the cart",
         "--- Captured stderr ---\n/bin/sh: 1: convert: not found\n1 failed",
         "error[E0425]: cannot find function `total` in this scope",
         "make: *** [Makefile:2: test] Error 1",

@@ -13,14 +13,14 @@ from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from tests.support.git_repos import git, repository
-from tests.support.git_world import GitWorld
+from tests.support.samples.git_repos import git, repository
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.git_world import GitWorld
 
 pytestmark = pytest.mark.sandbox
 
@@ -62,6 +62,7 @@ def test_on_a_red_head_the_new_failure_alone_finds_its_cause(tmp_path):
     answer = world.log.workspace.round("bug").answer
     assert answer.check_output.endswith("only with it: tests.test_it::test_new")
     assert answer.check_cause == "tests.test_it::test_new failed"
+    assert answer.failed_tests.names == ("tests.test_it::test_new",)
     world.publish()
     log = git(tmp_path / "repo", "log", "--format=%s:%(trailers:key=Convoy-Check,valueonly)", "main..out")
     assert log.split() == ["fix:passed", "other:"]
@@ -82,6 +83,7 @@ def test_a_module_whose_report_vanishes_is_a_new_failure(tmp_path):
     check = "cp a/made a/TEST-A.xml; test -e typo || cp b/made b/TEST-shop.CartTest.xml; exit 1"
     workspace = serve(tmp_path, files, {"typo": {"typo": b"x"}}, check, "*/TEST-*.xml").log.workspace
     assert workspace.round("typo").answer.check_cause == "shop.CartTest::adds did not run"
+    assert workspace.round("typo").answer.failed_tests is None
 
 
 def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_land(tmp_path):

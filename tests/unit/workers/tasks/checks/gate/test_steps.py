@@ -18,13 +18,15 @@ from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Record
+from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
 from codeconvoy.workers.tasks.task_handler import MAX_QUEUED
+from tests.support.extended import sampled
 from tests.support.fakes.workspaces import NAME
-from tests.support.gate_world import LIMIT_SECONDS, GateWorld, report_of, runner_with
-from tests.support.task_world import a_task
+from tests.support.worlds.gate_world import LIMIT_SECONDS, GateWorld, report_of, runner_with
+from tests.support.worlds.task_world import a_task
 
 LINES = b"".join(b"line %d\n" % number for number in range(10))
 FAILURE = CheckRun(CheckOutcome.FAILED, "by chance", cause="by chance")
@@ -274,7 +276,7 @@ def test_only_the_last_run_of_a_hanging_change_gets_the_whole_time_limit() -> No
 
 
 @pytest.mark.parametrize("has_report", [False, True])
-@pytest.mark.parametrize("culprit", [0, 3, 9])
+@pytest.mark.parametrize("culprit", sampled([0, 3, 9], 1))
 def test_no_outage_gets_a_change_blamed(culprit: int, has_report: bool) -> None:
     for begins, runs in product(range(8), (1, 2, 3, 5)):
         world = fill(GateWorld({"a": b""}, has_report=has_report), 5, culprit)
@@ -285,6 +287,18 @@ def test_no_outage_gets_a_change_blamed(culprit: int, has_report: bool) -> None:
         world.interfere = fail
         world.drain()
         assert world.blamed() <= {f"t{culprit}"}, (begins, runs)
+
+
+def test_a_failed_download_does_not_make_the_check_flaky() -> None:
+    world = fill(GateWorld({"a": b""}), 1)
+    outages = [CheckRun.without(Prerequisite.DOWNLOAD, "HTTP 503", "a download failed")]
+
+    async def fail_once(request: CheckRequest) -> CheckRun | None:
+        return outages.pop() if request.prefix and outages else None
+
+    world.interfere = fail_once
+    world.drain()
+    assert (outages, world.state.green, world.state.flaky) == ([], 1, 0)
 
 
 def test_two_different_flaky_tests_are_no_repeated_failure() -> None:

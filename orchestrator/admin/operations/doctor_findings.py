@@ -1,0 +1,68 @@
+"""The findings of `convoy doctor`."""
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+
+
+@dataclass(frozen=True, slots=True)
+class ModelState:
+    """The fleet-wide state of one provider's model."""
+
+    provider: str
+    """The provider with its server and model, as in metrics."""
+    breaker: str
+    """closed, open or half_open."""
+    open_seconds: float
+    """Seconds for which the breaker stays open."""
+    failures: int
+    """Number of consecutive failures."""
+    cause: str
+    """The cause of the last call's failure, if it failed."""
+    requests_per_minute: float
+    """The current rate limit; 0 if none is set."""
+    tokens_per_minute: float
+    share: float
+    """The fraction of the configured rates that is left after the server's rate limit errors."""
+    line_seconds: float
+    """Seconds that a new call would wait for the rate limiter."""
+    requests_at_once: int
+    """The fleet's limit on concurrent requests; 0 if none is set or was learned."""
+    refused: tuple[str, ...]
+    """Request features that are left out because the server rejects them."""
+
+
+class Grade(StrEnum):
+    """How good a finding is."""
+
+    GOOD = "good"
+    NOTE = "note"
+    """Worth knowing: something can't be done that may not be wanted."""
+    BAD = "bad"
+    """A fleet can't work so."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """The result of one check."""
+
+    what: str
+    grade: Grade
+    says: str
+    remedy: str = ""
+    models: tuple[ModelState, ...] = ()
+    """The states of a role's providers, in order."""
+
+
+def good(what: str, text: str) -> Finding:
+    return Finding(what, Grade.GOOD, text)
+
+
+def bad(what: str, error: ConvoyError) -> Finding:
+    match error:
+        case BadInput(field=field, reason=reason, remedy=remedy):
+            return Finding(what, Grade.BAD, f"{field}: {reason}", remedy)
+        case Unavailable(service=service, reason=reason, remedy=remedy):
+            return Finding(what, Grade.BAD, f"{service}: {reason}", remedy)
+    return Finding(what, Grade.BAD, str(error), "")

@@ -1,0 +1,63 @@
+"""Makes text from users, agents and repositories safe and readable on a page."""
+
+import re
+from datetime import UTC, datetime
+
+from codeconvoy.orchestrator.fleet.wording import duration
+from codeconvoy.schemas.excerpts import without_colours
+from codeconvoy.workers.redact import MARK, Redact
+
+MAX_LINE_CHARS = 2_000
+# Control characters, and those that reverse the text after them: code would read other than it runs.
+_INVISIBLE = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+
+
+def displayed(text: str, redact: Redact) -> str:
+    """Return a text without secrets, and with its invisible characters spelled out."""
+    return spelled_out(redact(text))
+
+
+def spelled_out(text: str) -> str:
+    """Return a text with escapes in place of its invisible characters."""
+    return _INVISIBLE.sub(lambda match: ascii(match[0])[1:-1], text)
+
+
+def redacted_lines(text: str, redact: Redact) -> list[str]:
+    """Return the lines of a text without secrets. A secret of several lines does not change their number."""
+    lines, redacted = (version.removesuffix("\n").split("\n") for version in (text, redact(text)))
+    if len(redacted) != len(lines):
+        kept = set(redacted)
+        redacted = [line if line in kept else MARK for line in lines]
+    return [_cut(line.removesuffix("\r")) for line in redacted] if text else []
+
+
+def terminal_text(output: str) -> str:
+    """Return the output of a command without colours. Each state of a progress bar becomes a line."""
+    return without_colours(output).replace("\r\n", "\n").replace("\r", "\n")
+
+
+def ago(then: int, now: int) -> str:
+    """Describe a time in the past. Both are in milliseconds since the epoch."""
+    minutes = (now - then) // 60_000
+    if minutes < 24 * 60:
+        return (
+            "just now" if minutes < 1 else f"{minutes} min ago" if minutes < 60 else f"{minutes // 60} h ago"
+        )
+    return f"{datetime.fromtimestamp(then / 1000, UTC):%Y-%m-%d}"
+
+
+def short_duration(seconds: float) -> str:
+    """Format a time for a live page, on which tenths of a second would flicker."""
+    return (
+        f"{seconds:.0f} s" if 1 <= seconds < 59.5 else duration(round(seconds) if seconds >= 1 else seconds)
+    )
+
+
+def money(usd: float, smallest: float) -> str:
+    """Format an amount in a column, with as many decimals as the column's smallest amount needs."""
+    return f"${usd:,.{2 if smallest >= 0.1 else 3 if smallest >= 0.001 else 5}f}"
+
+
+def _cut(line: str) -> str:
+    more = len(line) - MAX_LINE_CHARS
+    return f"{line[:MAX_LINE_CHARS]} … and {more:,} more characters" if more > 0 else line

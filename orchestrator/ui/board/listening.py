@@ -1,0 +1,178 @@
+"""Opens the port of a board, and publishes its link. Every `convoy run` imports this, so it loads fast."""
+
+import logging
+import secrets
+import socket
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from hashlib import sha256
+from pathlib import Path
+from typing import IO, Annotated
+from urllib.parse import quote
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import JobSpec
+
+LOOPBACK = "127.0.0.1"
+LINK_FILE = "board.json"
+_ANY_ADDRESS = ("0.0.0.0", "::")
+
+
+class BoardLink(msgspec.Struct, frozen=True):
+    """The address of a board for its user."""
+
+    origin: str
+    token: str
+    """Empty if the user has chosen the token: it is then never printed."""
+
+    def to(self, path: str = "/") -> str:
+        return self.origin + path + (f"?token={quote(self.token)}" if self.token else "")
+
+
+@dataclass(frozen=True, slots=True)
+class BoardOptions:
+    """What a board serves, and to whom."""
+
+    settings: Settings
+    listener: socket.socket
+    link: BoardLink
+    token: str = field(repr=False)
+    hosts: tuple[str, ...]
+    """The names that a request's `Host` may have, besides those of loopback."""
+    is_read_only: bool
+    check_job: Callable[[JobSpec], None]
+    """Raises if this board may not start a job."""
+    on_note: Callable[[str], None]
+    """Gets the notes and warnings of starting a job."""
+
+    @property
+    def is_personal(self) -> bool:
+        """Whether only this machine reaches the board, so that its visitor is the user who runs it."""
+        return all(host in (LOOPBACK, "localhost", "::1") for host in self.hosts)
+
+
+def allow_job(spec: JobSpec) -> None:
+    pass
+
+
+@contextmanager
+def listening(
+    settings: Settings,
+    check_job: Callable[[JobSpec], None] = allow_job,
+    *,
+    on_note: Callable[[str], None] = logging.getLogger(__name__).info,
+    host: str = LOOPBACK,
+    port: int = 0,
+    allowed_hosts: tuple[str, ...] = (),
+    is_read_only: bool = False,
+) -> Iterator[BoardOptions]:
+    """Listen on a port; 0 is a free one. Connections wait there until the board is served.
+
+    The board of a local fleet gets the port and the token that it had before.
+
+    Raises:
+        BadInput: the address can't be used.
+    """
+    if settings.published_ports and (host, port) != (LOOPBACK, 0):
+        reason = "this container publishes only ports of its own choice, on your loopback"
+        raise BadInput("board", reason, "Leave out --host and --port")
+    with ExitStack() as stack:
+        # Boards with other options have other users, who must not share a token.
+        file = _open_address_file(settings.data, f"{host} {port} {allowed_hosts} {is_read_only}", stack)
+        listener, own_token = _listen_again(file, host, port, settings.published_ports)
+        stack.enter_context(listener)
+        name = "localhost" if host in _ANY_ADDRESS else f"[{host}]" if ":" in host else host
+        chosen = settings.board_token.get_secret_value() if settings.board_token else ""
+        token = chosen or own_token
+        link = BoardLink(f"http://{name}:{listener.getsockname()[1]}", "" if chosen else token)
+        yield BoardOptions(
+            settings, listener, link, token, (host, *allowed_hosts), is_read_only, check_job, on_note
+        )
+
+
+class _Address(msgspec.Struct, frozen=True):
+    port: Annotated[int, msgspec.Meta(ge=1, le=65_535)]
+    token: Annotated[str, msgspec.Meta(min_length=32)]
+
+
+def _open_address_file(data: Path, options: str, stack: ExitStack) -> IO[bytes] | None:
+    """Lock the file with a board's last address. None if there is no local fleet, or that board runs."""
+    path = data / f"board-{sha256(options.encode(errors='replace')).hexdigest()[:12]}.json"
+    try:
+        path.touch(mode=0o600)
+        file = stack.enter_context(path.open("r+b", buffering=0))
+    except OSError:
+        return None
+    return file if lock(file) else None
+
+
+def _listen_again(
+    file: IO[bytes] | None, host: str, port: int, published: Sequence[int]
+) -> tuple[socket.socket, str]:
+    """Return a listener and a token: those in the file if possible, else new ones, which it then holds."""
+    if published:  # an engine forwards them to the container's interface, not to its loopback
+        host = _ANY_ADDRESS[0]
+    if file is not None:
+        with suppress(msgspec.DecodeError, BadInput):
+            last = decoding.from_json(file.read(), type=_Address)
+            if not published or last.port in published:
+                return _listen(host, last.port), last.token
+    # A program that has taken the old port may have got the old token from a browser.
+    listener, token = _listen_on_first(host, published or (port,)), secrets.token_hex(16)
+    if file is not None:
+        with suppress(OSError):  # on a full disk, the next board has another address
+            file.truncate(file.seek(0))
+            file.write(msgspec.json.encode(_Address(listener.getsockname()[1], token)))
+    return listener, token
+
+
+def _listen_on_first(host: str, ports: Sequence[int]) -> socket.socket:
+    for port in ports[:-1]:
+        with suppress(BadInput):
+            return _listen(host, port)
+    return _listen(host, ports[-1])
+
+
+def _listen(host: str, port: int) -> socket.socket:
+    try:
+        return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
+    except (OSError, UnicodeError, TypeError) as error:
+        reason = f"can't listen on {host!r}, port {port}: {getattr(error, 'strerror', None) or error}"
+        raise BadInput("board", reason, "Give another --host or --port (0: a free one)") from error
+
+
+@contextmanager
+def announced(options: BoardOptions) -> Iterator[None]:
+    """Keep the board's link in the directory of a local fleet, for its owner only, so that `convoy run`
+    prints it. Nothing is written if there is no such directory, or another board is announced there."""
+    path = options.settings.data / LINK_FILE
+    try:
+        path.touch(mode=0o600)
+        file = path.open("r+b")
+    except OSError:
+        yield
+        return
+    with file:
+        if is_ours := lock(file):
+            file.truncate()
+            file.write(msgspec.json.encode(options.link))
+            file.flush()
+        try:
+            yield
+        finally:
+            if is_ours:
+                path.unlink(missing_ok=True)
+
+
+def announced_link(data: Path) -> BoardLink | None:
+    """Return the link of the board that runs for the fleet in this directory, if there is one."""
+    with suppress(OSError, msgspec.DecodeError):  # it is just starting or stopping
+        if is_locked(data / LINK_FILE):
+            return decoding.from_json((data / LINK_FILE).read_bytes(), type=BoardLink)
+    return None

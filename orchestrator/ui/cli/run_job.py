@@ -1,0 +1,114 @@
+"""Submits a job from a terminal, on a fleet that is started for it if none is running."""
+
+import typer
+from msgspec.structs import replace
+from rich.console import Console
+
+from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.ui.cli.boards import board_of_run
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    print_json,
+    print_note,
+    stderr,
+    stdout,
+    terminal_control,
+    with_fleet,
+)
+from codeconvoy.orchestrator.ui.cli.interrupts import attend
+from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
+from codeconvoy.orchestrator.ui.cli.watching import exit_with, show_to_end
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.job.preflight import needs_confirmation
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec
+
+_START_UNCHECKED = "Start the agents anyway, and land their changes unchecked until the check passes?"
+
+
+def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id: str = "") -> JobState:
+    """Submit a job, unless it is the open job `job_id`, and watch it. Exit with 1 unless it succeeds."""
+
+    async def begin(fleet: Fleet) -> str:
+        begun = await job.begin(fleet)
+        if job.preview is not None and output is Output.TEXT:
+            _show_submitted(stderr(), job.preview, begun, await workspace_of(fleet, job.preview, begun))
+        return begun
+
+    async def work(fleet: Fleet) -> JobState:
+        return await attend(
+            fleet,
+            show_link(begin(fleet)),
+            lambda begun: show_to_end(fleet, begun, output, is_new=True, is_verbose=is_verbose),
+            FATES[job.fleet_kind],
+        )
+
+    with terminal_control().attend(spec, job_id) as job, board_of_run() as show_link:
+        ended = with_fleet(work, prepares=True)
+    if (
+        not job_id
+        and needs_confirmation(ended)
+        and not ended.is_cancel_requested
+        and typer.confirm(_START_UNCHECKED, err=True)
+    ):
+        human = replace(spec.human, confirms_unchecked=False)
+        return run_spec(replace(spec, human=human, preflight=False), output, is_verbose=is_verbose)
+    exit_with(ended)
+    return ended
+
+
+def run_continuation(continuation: Continuation, output: Output, *, is_verbose: bool) -> None:
+    """Watch the job in which some work goes on, as `run_spec` does."""
+    spec, job_id = continuation.next_job
+    if not job_id:
+        budget = f", with a budget of {dollars(spec.budget.usd)}" if spec.budget.usd else ""
+        subject = (
+            "its work" if (state := continuation.state) is None else f"task {state.task.task_id[:SHORT_ID]}"
+        )
+        print_note(f"Job {continuation.job.job_id} takes no more work. A new job continues {subject}{budget}")
+    run_spec(spec, output, is_verbose=is_verbose, job_id=job_id)
+
+
+def submit_detached(spec: JobSpec, output: Output) -> None:
+    """Submit a job to a fleet that runs until its end, and print its id."""
+    control = terminal_control()
+    with control.attend(spec) as job:
+        job_id, workspace = control.detach(job)
+    job_preview = job.preview
+    assert job_preview is not None, "the job is new"
+    if output is Output.JSON:
+        name = workspace or job_preview.spec.workspace
+        if not workspace:
+            stderr().print(f"Note: the fleet may still choose a later workspace than {name}")
+        print_json(
+            {
+                "job_id": job_id,
+                "workspace": name,
+                "workspace_is_final": bool(workspace),
+                "tasks": len(job_preview.tasks),
+            }
+        )
+    else:
+        _show_submitted(stderr(), job_preview, job_id, workspace)
+        if FATES[job.fleet_kind] is not Interrupted.GOES_ON:
+            stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
+        stdout().print(job_id)
+
+
+def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspace: str) -> None:
+    planned = (
+        counted(len(job_preview.tasks), "task")
+        if job_preview.tasks
+        else f"planned by {job_preview.spec.planner}"
+    )
+    if job_preview.spec.until:
+        planned = plain(f"until `{job_preview.spec.until}` lists nothing")
+    files = f"{counted(len(job_preview.files), 'file')}, " if job_preview.files else ""
+    console.print(f"Job {job_id}: {files}{planned}, workspace {workspace or 'not chosen yet'}")
+    if job_preview.spec.directory:
+        console.print(f"  agents, prepare and the check start in {plain(job_preview.spec.directory)}/")
+    for skip in job_preview.skipped:
+        console.print(f"  skipped {plain(skip.path)}: {plain(skip.reason)}")

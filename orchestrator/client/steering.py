@@ -25,6 +25,8 @@ END_SECONDS = 600.0
 """How long a job that is ending may take to publish its work."""
 INTERRUPT_SECONDS = 300.0
 """The same for an interrupted job, whose user waits at the terminal."""
+SETTLE_SECONDS = 10.0
+"""How long its workers may then take to book the calls that they have cut off."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +82,16 @@ class Steering:
     async def interrupt(self, job_id: str) -> bool:
         """Cancel a job whose fleet is about to stop, and return whether it has ended in time."""
         await cancel(self.fleet, job_id, user_name(), "interrupted")
-        return await self._poll_end(job_id, INTERRUPT_SECONDS) is not None
+        if await self._poll_end(job_id, INTERRUPT_SECONDS) is None:
+            return False
+
+        async def settled_job() -> JobState | None:
+            job = await self._poll_end(job_id, 0)
+            return None if job is None or job.ledger.open else job
+
+        # The summary would otherwise show the estimates for a worker's death, which are much higher.
+        await wait_for(settled_job, SETTLE_SECONDS)
+        return True
 
     async def undo(self, wanted: str | None, paths: Sequence[str] = ()) -> Undone:
         job = await find_job(self.fleet.jobs(), wanted)

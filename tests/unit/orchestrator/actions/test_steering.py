@@ -3,6 +3,8 @@
 import asyncio
 from collections import Counter
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, patch
 
 import msgspec
 import pytest
@@ -11,6 +13,7 @@ from codeconvoy.orchestrator.actions import retry as retrying
 from codeconvoy.orchestrator.actions.cancel import cancel_task
 from codeconvoy.orchestrator.actions.retry import retry_task
 from codeconvoy.orchestrator.actions.tell import add_rule
+from codeconvoy.orchestrator.client import steering as steering_module
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.job_file.loading import check, roles_asked, spec_of_goals
@@ -19,8 +22,9 @@ from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import AgentError, BadInput
-from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.roles.registry import load_roles
@@ -193,5 +197,28 @@ def test_the_client_waits_for_a_job_that_is_ending_and_then_continues_it(play, a
         else:
             continuation = await steering.retry("job" if action == "retry the job" else "one")
         assert is_waited_for.is_set() and continuation.job.ended and continuation.successor is not None
+
+    play(story)
+
+
+def test_an_interrupt_waits_until_the_calls_that_were_cut_off_are_booked(play):
+    async def story(fleet):
+        await fleet.start(slow("one"))
+        await fleet.tell("job", CallBegun(call_id="c", task_id="", round=1, worst=Amounts(nano_usd=900)))
+        read, reads_after_end = fleet.jobs().job, Counter()
+
+        class SlowWorker:
+            async def job(self, job_id):
+                job = await read(job_id)
+                reads_after_end[job.ended] += 1
+                if reads_after_end[True] == 2:
+                    await fleet.tell("job", CallEnded(call_id="c", spent=Amounts(nano_usd=7)))
+                return job
+
+        connected = SimpleNamespace(jobs=SlowWorker)
+        await fleet.tell("job", CancelRequested(requested_by="ann", reason=""))
+        with patch.object(steering_module, "cancel", AsyncMock()):
+            assert await Steering(connected, load_settings(), print).interrupt("job")
+        assert (await read("job")).ledger.total.nano_usd == 7
 
     play(story)

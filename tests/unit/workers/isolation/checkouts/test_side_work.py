@@ -29,6 +29,10 @@ def side_work(checkout):
         (f"c one; {SIDE}; c one", {"a": "in branch my/side"}),
         (f"{SIDE}; git pack-refs --all", {"a": "in branch my/side"}),
         (f"{SIDE}; git gc", {"a": "in branch my/side"}),
+        (
+            "git config core.logAllRefUpdates 0; git switch -c s; c a; git switch convoy-work",
+            {"a": "in branch s"},
+        ),
         ("echo x >> a; git stash; git gc", {"a": "in stash@{0}"}),
         ("git switch --orphan new; c n; git switch convoy-work", {"n": "in branch new"}),
         ("c one; git checkout --orphan new", {}),

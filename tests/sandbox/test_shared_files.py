@@ -136,7 +136,7 @@ def test_what_cannot_be_shared_is_reported(tmp_path):
     (tmp_path / "large").write_bytes(b"x" * (MAX_SHARED_BYTES + 1))
     files, problems = read_shared_files([f"{tmp_path}/absent", str(tmp_path), f"{tmp_path}/large"])
     assert not files
-    assert [problem.split(": ")[1].split(".")[0] for problem in problems] == [
+    assert [problem.cause.split(": ")[1] for problem in problems] == [
         "No such file or directory",
         "it is not a regular file",
         "it is over 256 kB",

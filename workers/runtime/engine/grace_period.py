@@ -34,7 +34,7 @@ class GracePeriod:
             clock() + limits.pause_seconds, lambda: self.hurry.is_set() or self.pause()
         )
         if self.lanes.running:
-            logger.info("handing over %d unfinished tasks", self.lanes.running)
+            logger.info("handing over %d tasks", self.lanes.running)
 
     async def _wait_for_tasks(self, ends: float, is_enough: Callable[[], bool]) -> None:
         clock = asyncio.get_running_loop().time

@@ -73,7 +73,8 @@ def outcome_of_prepare(error: AgentError) -> CommandOutcome:
         return CommandOutcome.without(Prerequisite.DOWNLOAD, error.failure, cause, error.remedy)
     cause = shorten(error.reason)
     if isinstance(error, PrepareFailed):
-        cause = find_cause(last_lines(error.output, _EXCERPT_CHARS)) or f"exit status {error.exit_code}"
+        silent = shorten(f"{error.command!r} has ended with status {error.exit_code}")
+        cause = find_cause(last_lines(error.output, _EXCERPT_CHARS)) or silent
     return CommandOutcome.without(Prerequisite.PREPARE, error.reason, f"prepare failed: {cause}")
 
 

@@ -40,7 +40,6 @@ class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def usd(self) -> float:
-        """The money in dollars, for display."""
         return self.nano_usd / NANO
 
 
@@ -125,7 +124,6 @@ def ended(ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assume
 
 
 def has_cap(budget: Budget) -> bool:
-    """Return whether a budget limits anything. NaN is no limit; such a job is refused."""
     return budget.usd > 0 or budget.tokens > 0 or budget.seconds > 0 or budget.task_usd > 0
 
 
@@ -135,7 +133,6 @@ def limits_money(budget: Budget) -> bool:
 
 
 def exceeds(amounts: Amounts, budget: Budget) -> bool:
-    """Return whether one of the amounts is over its cap."""
     cap = cap_of(budget)
     return 0 < cap.nano_usd < amounts.nano_usd or 0 < cap.tokens < amounts.tokens or 0 < cap.ms < amounts.ms
 

@@ -16,7 +16,6 @@ _CONTROL_SEQUENCE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
 
 def without_colours(text: str) -> str:
-    """Remove the sequences that set a terminal's colours or move its cursor."""
     return _CONTROL_SEQUENCE.sub("", text)
 
 

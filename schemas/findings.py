@@ -89,7 +89,6 @@ def count_silenced(findings: Iterable[CheckFinding]) -> int:
 
 
 def describe_findings(findings: Sequence[CheckFinding]) -> list[str]:
-    """Return a line for each finding, and one for each reason after the findings that it explains."""
     lines = []
     for reason in dict.fromkeys(finding.reason for finding in findings):
         lines += [str(finding) for finding in findings if finding.reason == reason]

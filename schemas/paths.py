@@ -113,7 +113,6 @@ def _check_whole(path: str, field: str) -> None:
 
 
 def _check_component(part: str, path: str, field: str) -> None:
-    """Refuse a component that git or a file system could take for something else."""
     if part == "..":
         _refuse(field, path, "leaves its directory (..)", "Name the file by its path from the root")
     if _GIT.match(part.casefold()):

@@ -119,11 +119,9 @@ class PersistentMap(Mapping[str, V]):
         return iter(self._whole())
 
     def items(self) -> ItemsView[str, V]:
-        """Return the keys with their values, in order."""
         return self._whole().items()
 
     def values(self) -> ValuesView[V]:
-        """Return the values, in order."""
         return self._whole().values()
 
     def __repr__(self) -> str:
@@ -152,7 +150,6 @@ class MapBuilder(Generic[V]):
         self._len = len(base)
 
     def frozen(self) -> PersistentMap[V]:
-        """Return the map with all values that were set so far."""
         if self._changes:
             self._base, self._changes = self._base.updated(self._changes), {}
             self._under = self._base.lookup()
@@ -180,11 +177,9 @@ class MapBuilder(Generic[V]):
         return self._len
 
     def items(self) -> ItemsView[str, V]:
-        """Return the keys with their values, in order."""
         return self.frozen().items()
 
     def values(self) -> ValuesView[V]:
-        """Return the values, in order."""
         return self.frozen().values()
 
 
@@ -206,13 +201,11 @@ class PersistentHeap:
         return self._made(_merged(self._root, (1, item, None, None)))
 
     def without_first(self) -> "PersistentHeap":
-        """Return a copy without the earliest pair."""
         assert self._root is not None, "it is empty"
         return self._made(_merged(self._root[2], self._root[3]))
 
     @property
     def first(self) -> tuple[int, str] | None:
-        """The earliest pair; None if there is none."""
         return self._root[1] if self._root is not None else None
 
     def until(self, time: int) -> Iterator[tuple[int, str]]:

@@ -40,7 +40,6 @@ class Ballot(_Part, frozen=True, kw_only=True):
     task_id: str = ""
 
     def shortened(self, limit: int) -> "Ballot":
-        """Return the ballot with at most so many characters of its comments, and a mark if they were cut."""
         comments = self.comments[:limit] + _CUT * (len(self.comments) > limit)
         return msgspec.structs.replace(self, comments=comments)
 
@@ -49,7 +48,6 @@ class Ballot(_Part, frozen=True, kw_only=True):
         return f"arbiter {self.voter}" if self.is_arbiter else self.voter
 
     def __str__(self) -> str:
-        """Format the ballot, such as `codex rejected: the last page is lost`."""
         verb = {True: "approved", False: "rejected", None: "did not vote"}[self.approved]
         return f"{self.title} {verb}: {self.comments}" if self.comments else f"{self.title} {verb}"
 

@@ -23,7 +23,6 @@ T = TypeVar("T")
 
 
 def find_full_disk(folders: Iterable[Path]) -> DiskFull | None:
-    """Return the error for the first folder whose disk has less than its reserve left."""
     for folder in folders:
         if (stats := _statvfs(folder)) is not None and (needed := lacking_reserve(stats)):
             return DiskFull(f"the disk of {folder} is full, or nearly: less than {needed} free")
@@ -31,7 +30,6 @@ def find_full_disk(folders: Iterable[Path]) -> DiskFull | None:
 
 
 def is_reserve_used_up(folders: Iterable[Path]) -> bool:
-    """Return whether the disk of a folder has too little left even for running tasks."""
     return any(
         (stats := _statvfs(folder)) is not None and lacking_reserve(stats, LAST_SHARE) for folder in folders
     )

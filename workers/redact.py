@@ -123,7 +123,6 @@ class Redactor:
         return text
 
     def finds_known(self, text: str) -> bool:
-        """Return whether a text holds one of the known secrets."""
         return any(spelling in text for spelling in self._exact + _obtained)
 
     def _without_cut_secret(self, shortened: str) -> str:
@@ -211,7 +210,6 @@ def _lowered(text: str) -> str:
 
 
 def _spots(needles: Sequence[str], lowered: str) -> list[int]:
-    """Return the positions of the needles, in order."""
     positions = []
     for needle in needles:
         at = lowered.find(needle)
@@ -222,7 +220,6 @@ def _spots(needles: Sequence[str], lowered: str) -> list[int]:
 
 
 def _struck(rule: _Rule, text: str, spots: Sequence[int]) -> str:
-    """Remove a rule's matches at these positions."""
     parts, end = [], 0
     for spot in spots:
         match = rule.pattern.match(text, spot) if spot >= end else None
@@ -244,7 +241,6 @@ def is_random(value: str) -> bool:
 
 
 def _is_real(value: str) -> bool:
-    """Return whether a URL's password is not a placeholder."""
     return not _PLACEHOLDER.match(value)
 
 

@@ -43,7 +43,6 @@ class ProgramResult(NamedTuple):
 
     @property
     def errors(self) -> str:
-        """Standard error, as text."""
         return self.stderr.decode(errors="replace")
 
     def check(self, accepted: Sequence[int] = (0,)) -> "ProgramResult":

@@ -41,6 +41,5 @@ class RunningTimeLoop(asyncio.SelectorEventLoop):
 
 
 def run_in_running_time(main: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine as `asyncio.run` does, on a `RunningTimeLoop`."""
     with asyncio.Runner(loop_factory=RunningTimeLoop) as runner:
         return runner.run(main)

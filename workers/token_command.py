@@ -69,7 +69,6 @@ class RenewedToken:
             return self._latest
 
     async def get_async(self, refused: str = "") -> str:
-        """Return the token as `get` does, without blocking the event loop."""
         return await asyncio.to_thread(self.get, refused)
 
     def _renew(self) -> None:

@@ -195,7 +195,6 @@ def _last_squashed(repo: pygit2.Repository, head: str, commit: str) -> str | Non
 
 
 def _holds_all(commits: Sequence[pygit2.Commit], changes: JobChanges) -> bool:
-    """Return whether these commits go back to the job's first change."""
     first = changes.own[0]
     named = (trailers.parse(trailers.text_of(commit)) for commit in commits)
     return any(
@@ -204,7 +203,6 @@ def _holds_all(commits: Sequence[pygit2.Commit], changes: JobChanges) -> bool:
 
 
 def _other_jobs(commits: Sequence[pygit2.Commit], changes: JobChanges) -> tuple[str, ...]:
-    """Name the other jobs that have changes among these commits."""
     own = {job.job_id for job in changes.jobs}
     named = (
         trailers.parse(trailers.text_of(commit))

@@ -88,7 +88,6 @@ async def cancel(fleet: Fleet, job_id: str, requested_by: str, reason: str) -> N
 
 
 async def write_fact(fleet: Fleet, job_id: str, payload: FactPayload, nonce: str) -> None:
-    """Write one fact about a job."""
     fact = JobFact(
         fact_id=ids.derived("fact", job_id, type(payload).__name__, nonce),
         job_id=job_id,

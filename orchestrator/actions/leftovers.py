@@ -122,5 +122,4 @@ class Leftovers:
 
 
 def _first_tasks(unit: Unit) -> Iterator[str]:
-    """Yield the ids of the tasks with which a unit has begun."""
     return filter(None, unit.authors or (unit.tester,))

@@ -26,7 +26,6 @@ async def send_task(fleet: Fleet, task: Task) -> None:
 
 
 async def has_gate(fleet: Fleet, workspace: str) -> bool:
-    """Return whether a workspace checks proposals before they land."""
     view = await fleet.workspaces().view(workspace)
     return view is not None and view.base.gate is not None
 

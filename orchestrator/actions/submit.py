@@ -91,7 +91,6 @@ def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Sele
 
 
 def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, ...]:
-    """Return the first stage's tasks, by the rule of the job's fold."""
     files = tuple(file.path for file in selection.files)
     return planned_tasks(spec, Imported(commit=commit, files=files, absent=tuple(selection.absent)))
 

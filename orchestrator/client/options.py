@@ -143,7 +143,6 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
 
 
 def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullRequestSpec | None:
-    """Return a job's `pull_request`, overridden by the options."""
     names = ("pr_base", "pr_remote", "pr_fork", "allow_ci_changes", "allow_uncommitted")
     overrides = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
     if known is not None or options.get("pr"):
@@ -163,7 +162,6 @@ def _over_defaults(defaults: JobDefaults, options: Mapping[str, object]) -> JobD
 
 
 def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
-    """Apply the options that convoy.toml does not have."""
     return _with_given(
         spec,
         accept=_with_given(

@@ -29,7 +29,6 @@ _SECRET_KINDS = ("API_KEY", "AUTH_TOKEN", "CUSTOM_HEADERS")
 
 
 def account_named(name: str, settings: Settings, environment: Mapping[str, str]) -> Account:
-    """Return the account of a vendor, or the one that a role's option `key` names."""
     variables = [key_variable(name, kind) for kind in _SECRET_KINDS]
     tls = tls_of(environment, is_anthropic=name == "anthropic")
     if name not in _URL_VARIABLES:
@@ -125,7 +124,6 @@ def _options(role: Role, account: Account | None) -> Mapping[str, str]:
 def accounts_of(
     settings: Settings, roles: Mapping[str, Role], environment: Mapping[str, str]
 ) -> list[Account]:
-    """Return all accounts that these roles may use."""
     providers = [variant for role in roles.values() for _, variant in role.by_provider()]
     defaults = filter(None, (default_account(provider, settings, environment) for provider in providers))
     accounts = {account.name: account for account in defaults}

@@ -26,7 +26,6 @@ async def write(fleet: Fleet, outputs: Sequence[Outgoing]) -> None:
 
 
 def user_name() -> str:
-    """Return the name of the user who runs this command, for the logs."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):

@@ -132,7 +132,6 @@ def find_connection(settings: Settings) -> Connection:
 
 
 def kafka_settings(settings: Settings, kafka: str) -> Mapping[str, str]:
-    """librdkafka's settings of every client."""
     options = {
         name: str(value).lower() if isinstance(value, bool) else str(value)
         for name, value in settings.kafka_options.items()

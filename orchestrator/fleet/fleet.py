@@ -49,7 +49,6 @@ def now_ms() -> int:
 
 
 def state_name(name: str) -> str:
-    """Return the name under which the states of a fold are stored."""
     return f"{name}.{STATES_VERSION}"
 
 
@@ -181,7 +180,6 @@ class Fleet:
 
 
 def wrong_partitions(topics: Topics, counts: Mapping[str, int]) -> BadInput | None:
-    """Return the error to raise if a topic's partition count differs from the settings."""
     # Users' clients may have created these before the first process of the fleet. No history depends on them.
     any_count = {topics.submissions, topics.submission_answers}
     for name, count in counts.items():

@@ -90,5 +90,4 @@ def _thread_ended(args: threading.ExceptHookArgs) -> None:
 
 
 def kafka_client() -> logging.Logger:
-    """Return the logger of librdkafka's own messages."""
     return logging.getLogger("codeconvoy.workers.runtime.bus.kafka.client")

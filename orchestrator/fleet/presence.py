@@ -60,7 +60,6 @@ def _server(role: Role) -> str:
 
 
 async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
-    """Show that a worker of a role is running, until `stop` is set."""
     declared = fleet.roles.get(role)
     described = presence_of(declared) if declared else Presence()
     shared = _digest_shares(fleet.settings.sandbox.files, fleet.settings.sandbox.variables)

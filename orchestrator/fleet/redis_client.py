@@ -105,7 +105,6 @@ async def check_redis(redis: Redis) -> None:
 
 
 def redis_unavailable(error: Exception) -> Unavailable:
-    """Return the error to raise if Redis has failed."""
     return unavailable(str(error) or type(error).__name__)
 
 

@@ -61,7 +61,6 @@ def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> I
 
 
 def accept_warnings(spec: JobSpec) -> Iterator[str]:
-    """Yield each setting for reviews and tests that will have no effect."""
     accept, pipeline = spec.accept, spec.pipeline
     if JobMode.GOALS in spec.mode:
         for stage, named, key, instead in (

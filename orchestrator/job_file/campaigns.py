@@ -20,7 +20,6 @@ def as_campaign(spec: JobSpec, until: str, agents: tuple[str, ...]) -> JobSpec:
 
 
 def campaign_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """Yield the fields of a job that don't fit a campaign, or that need one."""
     if not spec.until:
         fields = ("pilot",) if spec.retry.finder else ("pilot", "forbid_silencing")
         for field in filter(lambda name: getattr(spec, name), fields):

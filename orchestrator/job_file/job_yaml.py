@@ -108,7 +108,6 @@ def _checked(value: Any, field: str, depth: int = 0) -> Any:
 
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
-    """A remedy for a name that does not exist."""
     names = sorted(known)
     close = difflib.get_close_matches(name, names, 1) or [
         candidate for candidate in names if name and candidate.startswith(name)
@@ -167,7 +166,6 @@ def _check_events(text: str) -> None:
 
 
 def _text_after(node: yaml.Node) -> str:
-    """The text behind a value that is not in quotes, up to the end of its line."""
     end = node.end_mark
     if not isinstance(node, yaml.ScalarNode) or node.style or end is None or end.buffer is None:
         return ""
@@ -183,7 +181,6 @@ def _one_line(error: yaml.YAMLError) -> str:
 
 
 def _explained(raw: dict[str, Any], error: msgspec.ValidationError) -> BadInput:
-    """Reword an error of msgspec in the terms of the job file."""
     text = str(error)
     at = _FIELD.search(text)
     reason = text[: at.start()] if at else text
@@ -239,7 +236,6 @@ def _complaint(raw: dict[str, Any]) -> str:
 
 
 def _type_at(field: str) -> inspect.Type:
-    """The declared type of a field, by its dotted name."""
     field_type: inspect.Type = inspect.type_info(JobSpec)
     for name, index in re.findall(r"([a-z_]+)|(\[)", _KEY.sub("[", field)):
         if isinstance(field_type, inspect.DictType):

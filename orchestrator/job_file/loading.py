@@ -145,7 +145,6 @@ def check(spec: JobSpec, roles: Mapping[str, Role]) -> None:
 
 
 def roles_asked(spec: JobSpec) -> tuple[str, ...]:
-    """The roles that a job may ask, each once."""
     stages = spec.pipeline
     edits = stages.generate if spec.files or spec.planner or spec.until else ()
     planner = (spec.planner,) if spec.planner else ()
@@ -425,7 +424,6 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
 
 
 def _merges(spec: JobSpec) -> bool:
-    """Return whether the job may ask a merger."""
     lists = (spec.strategies, *(override.strategies for override in spec.overrides))
     return any(Strategy.SEMANTIC in strategies for strategies in lists)
 

@@ -149,7 +149,6 @@ class JobMetrics(Collector, Observer[JobState]):
     # Counters -----------------------------------------------------------------------------------
 
     def _count(self, before: JobState, after: JobState) -> None:
-        """Count what has happened between two states of a job."""
         if after is before:
             return
         for was, now in after.tasks.changed_since(before.tasks).values():
@@ -240,5 +239,4 @@ def _role_of(state: TaskState) -> str:
 
 
 def _increases(before: Mapping[str, int], after: Mapping[str, int]) -> Iterator[tuple[str, int]]:
-    """Return the names whose count has grown, each with its increase."""
     return ((name, n - before.get(name, 0)) for name, n in after.items() if n != before.get(name, 0))

@@ -77,7 +77,6 @@ class Submissions(FoldConsumer[int]):
     name = SUBMISSIONS
 
     def __init__(self, codec: Codec, topics: Topics, roles: Mapping[str, Role]) -> None:
-        """`roles` are those that jobs may name."""
         self._codec, self._topics, self._roles = codec, topics, roles
         self.topic = topics.submissions
         self._turns = TurnCounter()
@@ -122,7 +121,6 @@ class Submissions(FoldConsumer[int]):
         return state + 1, (Outgoing(self._topics.submission_answers, record.key, answer),)
 
     def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
-        """Return the record that puts a submitted job on the `jobs` log."""
         if len(submission.key) > MAX_KEY_BYTES:
             reason = f"it has {len(submission.key):,} bytes, more than {MAX_KEY_BYTES:,}"
             raise BadInput("key", reason, "Use a shorter one")

@@ -48,7 +48,6 @@ async def is_rescued(fleet: Fleet, state: TaskState) -> bool:
 
 
 async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]) -> Attention:
-    """Return what waits for a person in a job. `continued` are the jobs and tasks that others continue."""
     is_settled = job.job_id in continued or job.status in (JobStatus.SUCCEEDED, JobStatus.CANCELLED)
     states = (
         [] if is_settled else [state for state in job.tasks.values() if state.task.task_id not in continued]

@@ -69,7 +69,6 @@ class CampaignView:
 
 
 def campaign_of(job: JobState) -> CampaignView | None:
-    """Return the view of a job's campaign; None if it is an ordinary job."""
     spec, campaign = job.spec, job.campaign
     if spec is None or not spec.until:
         return None

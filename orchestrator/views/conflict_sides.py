@@ -95,7 +95,6 @@ def deleted_by(opened: LoadedConflict, clash: Clash) -> Side | None:
 
 
 def side_diffs(clash: Clash, context: int = 1) -> Iterator[tuple[Side, Sequence[str]]]:
-    """Yield each side's changes of the base, as lines of a unified diff."""
     if clash.sides is not None:
         yield Side.OURS, _diff(clash.sides.base, clash.sides.ours, context)
         yield Side.THEIRS, _diff(clash.sides.base, clash.sides.theirs, context)

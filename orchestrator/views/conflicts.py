@@ -63,7 +63,6 @@ def _is_conflict(answer: Answer) -> bool:
 
 
 async def _with_files(log: RecordReader, conflict: OpenConflict) -> OpenConflict:
-    """Return the conflict of a coding agent, with the files that it has edited."""
     record = await log.proposal(conflict.workspace, conflict.proposal) if conflict.proposal >= 0 else None
     if record is None or not isinstance(record.payload, Proposed):
         return conflict
@@ -71,7 +70,6 @@ async def _with_files(log: RecordReader, conflict: OpenConflict) -> OpenConflict
 
 
 def awaits_resolution(state: TaskState) -> bool:
-    """Return whether a task waits for a person to resolve its conflict."""
     return state.status is TaskStatus.HUMAN and not awaits_vote(state)
 
 

@@ -31,7 +31,6 @@ class OpenDecision:
 
 
 def open_decisions(job: JobState) -> list[OpenDecision]:
-    """Return the split votes of a job that wait for a person."""
     return [
         OpenDecision(
             job.job_id,

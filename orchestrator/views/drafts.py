@@ -113,7 +113,6 @@ def protected_edits(task: Task, draft: Proposed) -> Sequence[str]:
 
 
 def conflicted_paths(draft: Proposed) -> list[str]:
-    """Return the files of a draft that hold conflict markers, or were set aside."""
     return [
         edit.path
         for edit in draft.edits
@@ -122,5 +121,4 @@ def conflicted_paths(draft: Proposed) -> list[str]:
 
 
 def rescue_id(task: Task) -> str:
-    """Return the task id under which a person proposes the draft of a task."""
     return ids.derived("rescue", task.task_id, task.round)

@@ -34,7 +34,6 @@ def queue_places(gate: GateState | None) -> dict[str, str]:
 
 
 def describe_run(job: JobState, run: RunningCheck) -> str:
-    """Describe a running check by the proposals in it."""
     if not run.tasks:
         return f"checking change {run.head}"
     names = [plain(label_of(job.tasks[task])) if task in job.tasks else "another job's" for task in run.tasks]

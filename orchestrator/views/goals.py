@@ -72,7 +72,6 @@ class GoalView:
 
     @property
     def usd(self) -> float:
-        """The dollars that all its tasks have cost."""
         return sum(task.usd for task in (*self.authors, *self.helpers))
 
 
@@ -108,7 +107,6 @@ _HELPING = {
 
 
 def goals_of(view: JobView) -> list[GoalView]:
-    """Return the goals of a job in their order, also before it has created their tasks."""
     job = view.job
     if not job.units:
         return _announced(job)

@@ -41,7 +41,6 @@ class JobChanges:
 
     @property
     def latest(self) -> JobState:
-        """The last of the jobs."""
         return self.jobs[-1]
 
     @property

@@ -75,13 +75,11 @@ class JobView:
 
     @property
     def unit_counts(self) -> dict[str, int]:
-        """The number of units at each stage."""
         counts = Counter(unit.stage for unit in self.job.units.values())
         return {stage.value: counts[stage] for stage in Stage if counts[stage]}
 
     @property
     def task_counts(self) -> dict[str, dict[str, int]]:
-        """The number of tasks by role and status."""
         roles: dict[str, Counter[str]] = {}
         for state in self.job.tasks.values():
             roles.setdefault(state.task.role, Counter())[state.status.value] += 1
@@ -92,7 +90,6 @@ class JobView:
 
     @property
     def campaign(self) -> CampaignView | None:
-        """The job's campaign; None if it has no finder."""
         return campaign_of(self.job)
 
     # What the job waits for
@@ -125,7 +122,6 @@ class JobView:
 
     @property
     def decisions(self) -> list[OpenDecision]:
-        """The split votes that wait for a person."""
         return open_decisions(self.job)
 
     # What the job has done
@@ -143,7 +139,6 @@ class JobView:
 
     @property
     def new_files(self) -> list[str]:
-        """The changed files that coding agents have created."""
         results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
         created = {path for result in results for path in result.new_files}
         return sorted(created & set().union(*self.files_changed.values()))
@@ -159,14 +154,12 @@ class JobView:
 
     @property
     def files_approved(self) -> tuple[int, int]:
-        """The number of changed files that are approved, and that of all changed files."""
         changed = set().union(*self.files_changed.values())
         units = [unit for unit in self.job.units.values() if not unit.is_test and unit.path in changed]
         return sum(unit.reviewed >= 0 for unit in units), len(units)
 
     @property
     def tests(self) -> KeptTests:
-        """The tests that were asked for, and which of them are kept."""
         return kept_tests(self.job.units.values())
 
     @property
@@ -214,7 +207,6 @@ class JobView:
 
     @property
     def left_in_queue(self) -> list[TaskState]:
-        """The tasks whose proposals were still waiting for the gate when the job was stopped."""
         return [
             state
             for state in self.job.tasks.values()
@@ -228,7 +220,6 @@ class JobView:
 
 
 async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None = None) -> JobView:
-    """Return the view of a job, with its gate and the activities of its agents."""
     of_agents = [
         task_id
         for task_id, state in job.tasks.items()
@@ -245,7 +236,6 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
 
 
 async def with_absent_roles(fleet: Fleet, view: JobView) -> JobView:
-    """Return a view that also knows which of the roles that its job waits for have no worker."""
     awaited = awaited_roles(view.job)
     absent = awaited - set(await running_workers(fleet, awaited))
     return replace(view, observed=replace(view.observed, absent_roles=absent))

@@ -139,7 +139,6 @@ def latest_task(jobs: Sequence[JobState], task_id: str) -> tuple[JobState, TaskS
 
 
 def continuing_jobs(jobs: Sequence[JobState], states: Sequence[TaskState]) -> list[JobState]:
-    """Return the jobs that continue any of these tasks."""
     wanted = {state.task.task_id for state in states}
     return [
         job

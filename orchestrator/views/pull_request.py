@@ -52,7 +52,6 @@ class WorkspaceReport:
         return bool(_spec_of(last).retry.follow_up) and not all(goal.state.is_done for goal in self._goals)
 
     def title(self) -> str:
-        """Return the first line of the first goal that has landed, and count the others."""
         lines = [goal.title for goal in self._goals if self._has_landed(goal)]
         if (first := _spec_of(self.jobs[0])).planner:
             lines = [first_line(first.goal)]
@@ -60,7 +59,6 @@ class WorkspaceReport:
         return defuse(one_line(title, _TITLE_CHARS)) + (f" (and {len(others)} more)" if others else "")
 
     def sections(self) -> dict[str, str]:
-        """Return the Markdown of each section, by name."""
         return {
             "goals": f"### Goals\n\n{_listed(list(self._goal_lines()))}",
             "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
@@ -173,7 +171,6 @@ def _spec_of(job: JobState) -> JobSpec:
 
 
 def _has_done_its_work(job: JobState) -> bool:
-    """Return whether a job has succeeded, or has failed only because it could not publish or push."""
     if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not (job.units or job.campaign.curve):
         return False
     results = [state.result for state in _in_order(job) if _is_final_check(state)]
@@ -210,7 +207,6 @@ def _listed_goals(view: JobView) -> list[GoalView]:
 
 
 def _checks(job: JobState) -> list[tuple[str, Checked]]:
-    """Return the command and the result of each final check."""
     return [
         (state.task.command, state.result)
         for state in _in_order(job)

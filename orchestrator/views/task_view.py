@@ -37,7 +37,6 @@ class TaskView:
 
     @property
     def activity(self) -> Activity | None:
-        """What its coding agent is doing now."""
         return self.observed.activities.get(self.state.task.task_id)
 
     @cached_property
@@ -54,7 +53,6 @@ class TaskView:
 
     @property
     def trouble(self) -> str:
-        """The last failure that kept the task from being done."""
         return trouble_of(self.state)
 
     @property
@@ -64,7 +62,6 @@ class TaskView:
 
     @property
     def detail(self) -> str:
-        """One line that explains `status`."""
         return first_line(self._status_and_detail[1])
 
     @cached_property
@@ -108,12 +105,10 @@ class TaskView:
 
     @property
     def marks(self) -> Sequence[RoundMark]:
-        """How its rounds have ended."""
         return self.history.marks
 
     @cached_property
     def spans(self) -> Sequence[PhaseSpan]:
-        """The phases that it has gone through, with the present one."""
         spans = self.history.spans
         if not spans or (last := spans[-1]).end is not None or last.phase is not Phase.WORKING:
             return spans

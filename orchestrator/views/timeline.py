@@ -81,7 +81,6 @@ class Timeline:
         """The task of each open model call."""
 
     def add(self, fact: JobFact) -> None:
-        """Fold the next fact of the job's log."""
         before, self.job = self.job, fold(self.job, fact)[0]
         if isinstance(fact.payload, CallBegun | CallEnded):
             self._book_call(before, fact.payload)

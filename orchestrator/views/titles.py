@@ -32,7 +32,6 @@ _TITLES = {
 
 
 def label_of(state: TaskState) -> str:
-    """Return a task's subject, after its id in the job file if it has one."""
     return f"[{state.name}] {subject_of(state.task)}" if state.name else subject_of(state.task)
 
 
@@ -44,26 +43,22 @@ def subject_of(task: Task) -> str:
 
 
 def goal_of(spec: JobSpec) -> str:
-    """Return a job's goal, or else that of its first task."""
     of_task = next((task.goal for task in spec.tasks if task.goal), "")
     # A follow-up inherits the goal of a whole job, but continues only some of its tasks.
     return (of_task or spec.goal) if spec.retry.follow_up else (spec.goal or of_task)
 
 
 def short_goal(goal: str) -> str:
-    """Return the first line of a goal, cut to `MAX_GOAL_CHARS`."""
     line = first_line(goal)
     return line if len(line) <= MAX_GOAL_CHARS else f"{line[: MAX_GOAL_CHARS - 1]}…"
 
 
 def describe_overlap(overlap: Overlap) -> str:
-    """Name a file and the change of others in it."""
     change = f"change {overlap.change}, " if overlap.change != BRANCH_CHANGE else ""
     return f"{overlap.path} ({change}{short_goal(overlap.title)})"
 
 
 def describe_link(link: PullRequestLink) -> str:
-    """Return the address of a pull request, with what its user should know."""
     notes = "; ".join(filter(None, ("draft" if link.is_draft and not link.problem else "", link.note)))
     return f"{link.url} ({notes})" if link.url and notes else link.url or notes
 
@@ -83,7 +78,6 @@ def task_title(state: TaskState) -> str:
 
 
 def job_title(job: JobState) -> str:
-    """Return what a job is about, in a line."""
     if job.spec is None:
         return job.job_id
     goals = [task.goal for task in job.spec.tasks if task.goal]

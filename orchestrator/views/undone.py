@@ -19,7 +19,6 @@ class UndoneFiles:
 
     @property
     def status(self) -> str:
-        """`undone` or `partly undone`."""
         return "partly undone" if self.left else "undone"
 
 

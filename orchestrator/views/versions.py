@@ -30,7 +30,6 @@ class VersionVotes:
 
     @property
     def result(self) -> str:
-        """The arbiter's vote, or else `approved`, `rejected`, `split vote` or `no vote`."""
         cast = [ballot for ballot in self.ballots if ballot.approved is not None]
         votes = {ballot.approved for ballot in [ballot for ballot in cast if ballot.is_arbiter] or cast}
         if len(votes) != 1:
@@ -93,7 +92,6 @@ def runs_in(output: str) -> list[LoggedRun]:
 
 
 def _editing(spans: Sequence[PhaseSpan]) -> Iterator[PhaseSpan]:
-    """Yield the spans in which an agent worked, unless they ended with a question."""
     for span, following in zip_longest(spans, spans[1:]):
         if span.phase is Phase.WORKING and (following is None or following.phase is not Phase.PERSON):
             yield span

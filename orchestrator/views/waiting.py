@@ -83,12 +83,10 @@ class Observations:
 
     @cached_property
     def places(self) -> Mapping[str, str]:
-        """The place of each task in the gate's queue, by task id."""
         return queue_places(self.gate)
 
     @cached_property
     def being_checked(self) -> Collection[str]:
-        """The ids of the tasks whose changes the gate is checking now."""
         return {task_id for run in self.gate.running for task_id in run.tasks} if self.gate else ()
 
 
@@ -172,7 +170,6 @@ def troubles_of(job: JobState) -> list[RoleTrouble]:
 
 
 def awaited_roles(job: JobState) -> set[str]:
-    """Return the roles whose workers have to run for a job to go on."""
     has_queued = any(state.status is TaskStatus.QUEUED for state in job.tasks.values())
     return {task.role for task in _tasks_for_workers(job)} | ({RUNNER_ROLE} if has_queued else set())
 
@@ -230,14 +227,12 @@ def _describe_work(task: Task) -> str:
 
 
 def describe_loop(activity: Activity) -> str:
-    """Describe an agent that repeats itself."""
     return f"in a loop, the same step {activity.repeats} times: {short_line(activity.step)}".removesuffix(
         ": "
     )
 
 
 def describe_activity(state: TaskState, activity: Activity) -> str:
-    """Describe in one line what a coding agent does, or waits for."""
     # The checkout of a reviewer or a tester has the author's edits from the start.
     files = f"{counted(len(activity.files), 'file')} {'in the change' if state.author else 'edited'}"
     tokens = f", {activity.tokens:,} tokens" if activity.tokens else ""

@@ -288,7 +288,6 @@ class _MovedModules:
 
 
 def _warn(old: str) -> list[str]:
-    """Warn the importer of an old name, and return the full names of its successors."""
     successors = [_PACKAGE + name for name in current_names(old)]
     if successors:  # otherwise a package was dissolved, and each of its modules warns
         message = f"{_PACKAGE}{old} is deprecated. Its names are now in {', '.join(successors)}"

@@ -215,7 +215,6 @@ class Codec:
         return self._markers[kind] if id_ is None else _CONFLUENT + id_.to_bytes(4, "big")
 
     def _read_header(self, value: bytes) -> tuple[_WriterSchema, int]:
-        """Return the schema that the header names, and the offset of the body."""
         if value.startswith(_SINGLE_OBJECT):
             mark, start = value[2:10], 10
             if len(value) < start:
@@ -260,7 +259,6 @@ def _write_body(record: Record, writer: _WriterSchema) -> bytes:
 
 
 def _read_body(value: bytes, start: int, writer: _WriterSchema, kind: type[R]) -> R:
-    """Decode the record whose body begins at offset `start`."""
     plain = _read_builtins(value, start, writer)
     _tag(plain, _UNIONS[writer.kind])
     try:

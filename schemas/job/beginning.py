@@ -53,7 +53,6 @@ def globs_of(spec: JobSpec) -> tuple[str, ...]:
 
 
 def named_paths(tasks: tuple[TaskSpec, ...]) -> tuple[str, ...]:
-    """Return all paths that tasks name, sorted."""
     return tuple(sorted({path for task in tasks for path in (task.path, *task.also, *task.reads) if path}))
 
 
@@ -98,7 +97,6 @@ def _import(
 
 
 def on_imported(step: Step, result: Imported) -> None:
-    """Record the import, and go on to the planner or to the units."""
     if (choice := result.choice) is not None:
         # The import was answered in the workspace that the job leaves: its change numbers don't count.
         spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
@@ -192,7 +190,6 @@ def _begin(step: Step, imported: Imported) -> None:
 
 
 def unplannable(tasks: tuple[TaskSpec, ...]) -> BadInput | None:
-    """Return the first problem of a job's tasks, if they have one."""
     if not tasks:
         return BadInput("files", "nothing to do: no file and no task was found", "Choose other files")
     if len(tasks) > MAX_TASKS_PER_JOB:

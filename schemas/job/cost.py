@@ -12,7 +12,6 @@ from codeconvoy.schemas.tasks import AddTestsWork
 
 
 def has_ledger(job: JobState) -> bool:
-    """Return whether every model call of a job is counted."""
     return job.spec is not None and has_cap(job.spec.budget)
 
 

@@ -107,7 +107,6 @@ def on_close_answered(step: Step, fact: CloseAnswered) -> None:
 
 
 def _outcome(step: Step) -> tuple[JobStatus, str]:
-    """Return the status of a job whose units have all ended, with the most frequent cause of failures."""
     if step.spec.until:
         return expected_outcome(step)
     units = list(step.units.values())

@@ -12,7 +12,6 @@ from codeconvoy.schemas.reasons import Reason, TakenOver
 
 
 def can_escalate(step: Step, state: TaskState) -> bool:
-    """Return whether a task would go to the stronger role if it failed now."""
     is_wanted = step.spec.escalate not in ("", state.task.role) and step.job.ends_as is None
     return is_wanted and kind_of(state.task.work).takes_messages and not state.is_stopped
 

@@ -24,7 +24,6 @@ def wants_gate(spec: JobSpec) -> bool:
 
 
 def gate_settings(step: Step) -> GateSettings | None:
-    """Return the gate that a job asks for, if any."""
     spec = step.spec
     if not (step.job.gate.is_wanted and (spec.check or spec.until or spec.retry.finder)):
         return None
@@ -41,7 +40,6 @@ def gate_settings(step: Step) -> GateSettings | None:
 
 
 def gate_task(workspace: str, job_id: str, queued: Queued) -> Task:
-    """Return the task that runs the gate for a queued proposal."""
     return Task(
         task_id=queued.task_id,
         job_id=job_id,

@@ -27,7 +27,6 @@ def answers_for(job: JobState | Step, state: TaskState) -> tuple[TaskAnswer, ...
 
 
 def with_answers(state: TaskState, answers: Sequence[TaskAnswer]) -> TaskState:
-    """Return a task whose agent gets these answers."""
     work = state.task.work
     if not answers or not isinstance(work, EditWork | TestWork):
         return state

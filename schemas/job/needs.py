@@ -64,7 +64,6 @@ def _created_tasks(step: Step, specs: Sequence[TaskSpec]) -> Iterator[tuple[str,
 
 
 def follow_needs(step: Step) -> None:
-    """Start or skip the tasks whose needs have ended in this step."""
     if step.job.ends_as is None:
         while step.affected:
             affected, step.affected = step.affected, []
@@ -91,7 +90,6 @@ def _start_or_skip(step: Step, state: TaskState) -> None:
 
 
 def unmet_needs(job: JobState | Step, state: TaskState) -> Sequence[TaskState]:
-    """Return the tasks that a task needs and that are not done."""
 
     def is_met(need: TaskState) -> bool:
         if need.unit == state.unit:

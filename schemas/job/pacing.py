@@ -23,7 +23,6 @@ FEW_GOALS = 10
 
 
 def expected_cost(costs: GoalCosts) -> float:
-    """Return what a goal of a job is likely to cost."""
     spent = costs.open.values()
     if not costs.ended:
         return max(FIRST_GUESS, GROWTH * max(spent, default=0))

@@ -61,7 +61,6 @@ def limit_agents(step: Step) -> None:
 
 
 def starts_agent(task: Task) -> bool:
-    """Return whether a dispatch has an agent work on a round."""
     return not (task.role in SERVICE_ROLES or task.is_last_call or isinstance(task.work, MergeWork))
 
 

@@ -22,7 +22,6 @@ class Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Base of the parts. A feature that is not in use takes almost no room in a stored state."""
 
     def updated(self, **fields: Any) -> Self:
-        """Return a copy with these fields replaced."""
         return msgspec.structs.replace(self, **fields)
 
 
@@ -173,7 +172,6 @@ class ConflictState(Part, frozen=True, kw_only=True):
     """The strategies that are left if the author can't resolve that conflict."""
 
     def cleared(self) -> Self:
-        """Return the part for a round that resolves no conflict."""
         return self.updated(merge=None, strategy=None)
 
 

@@ -27,7 +27,6 @@ LATE_SECONDS = 5
 
 
 def beat_of(job: JobState) -> int:
-    """Return the milliseconds between two heartbeats of a job."""
     assert job.spec is not None, "a job without a spec has no deadlines"
     shortest, longest = BEAT_SECONDS
     seconds = min(job.spec.deadline_seconds, job.spec.round_seconds) // BEATS_PER_DEADLINE
@@ -47,13 +46,11 @@ def find_pause(job: JobState, deadline: int, now: int) -> FleetPaused | None:
 
 
 def note_running(step: Step, timestamp: int) -> None:
-    """Note that the orchestrator ran at this time."""
     if timestamp > step.job.pauses.seen_at and step.job.switches.has_pauses and not step.job.ended:
         step.change(pauses=step.job.pauses.updated(seen_at=timestamp))
 
 
 def on_paused(step: Step, fact: FleetPaused | WorkPaused, timestamp: int) -> None:
-    """Move the deadlines by a pause of either kind."""
     if isinstance(fact, FleetPaused):
         on_fleet_paused(step, fact)
     else:
@@ -61,7 +58,6 @@ def on_paused(step: Step, fact: FleetPaused | WorkPaused, timestamp: int) -> Non
 
 
 def on_fleet_paused(step: Step, fact: FleetPaused) -> None:
-    """Move the deadlines by the time in which the fleet did not run."""
     _pause_until(step, fact.until, fact.since)
     # A deadline that was computed before the pause may still be on its way to the log.
     step.change(passed=max(step.job.passed, fact.until))

@@ -25,7 +25,6 @@ def is_preflight(work: Work) -> bool:
 
 
 def preflight_of(job: JobState) -> Checked | None:
-    """Return the result of a job's preflight, if it has one."""
     state = job.tasks.get(_task_id(job))
     return state.result if state is not None and isinstance(state.result, Checked) else None
 

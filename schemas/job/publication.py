@@ -59,7 +59,6 @@ def publication_failure(step: Step) -> str:
 
 
 def last_check(job: JobState) -> Checked | None:
-    """Return the result of a job's last check, if it has one."""
     states = (job.tasks.get(ids.task_id(job.job_id, "check", "", "", n)) for n in reversed(range(MAX_CHECKS)))
     return next((state.result for state in states if state and isinstance(state.result, Checked)), None)
 

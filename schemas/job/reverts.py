@@ -6,7 +6,6 @@ from codeconvoy.schemas.tasks import RevertWork
 
 
 def files_taken_back(job: JobState) -> dict[str, set[str]]:
-    """Return the files from which each task's edits were taken out again."""
     taken_back: dict[str, set[str]] = {}
     for state in job.tasks.values():
         work, result = state.task.work, state.result

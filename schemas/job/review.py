@@ -106,12 +106,10 @@ class Subject(ABC):
 
 
 def start_review(subject: Subject, at: Stage | None = None) -> None:
-    """Begin a review, with its first stage or with the given one."""
     _start_first(subject, subject.stages[subject.stages.index(at) if at else 0 :])
 
 
 def continue_review(subject: Subject, stage: Stage, states: Sequence[TaskState]) -> None:
-    """Go on after a stage, given its tasks, which have all ended."""
     match stage:
         case Stage.TEST:
             has_passed = subject.after_tests(states[0])

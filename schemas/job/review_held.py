@@ -37,7 +37,6 @@ from codeconvoy.schemas.votes import Approval, Ballot, Decision, HeldProposal
 
 
 def on_held(step: Step, state: TaskState, answer: Answer) -> None:
-    """Handle the held proposal of an author, or of its tester."""
     former = EarlierProposal(proposal=answer.held)
     if state.author:
         step.move(state, TaskEvent.LANDED, result=Worked(is_test=True), former=former, reason="", troubles=())
@@ -72,7 +71,6 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
 
 
 def advance_held(step: Step, author_id: str) -> None:
-    """Continue the review of an author's held proposal, if all tasks of its present stage have ended."""
     author = step.tasks.get(author_id)
     if author is None or author.status is not TaskStatus.HELD or (acceptance := author.acceptance) is None:
         return

@@ -29,7 +29,6 @@ MAX_OBSTACLES = 20
 
 
 def failures_of(states: Sequence[TaskState]) -> str:
-    """Describe the tasks that are not done; empty if all are."""
     unfinished = (state for state in states if state.status is not TaskStatus.DONE)
     return "; ".join(
         state.reason if state.is_stopped else f"{state.task.role}: {state.reason}" for state in unfinished
@@ -126,7 +125,6 @@ class ReviewedFile(Subject):
         return next((cause for cause, runs in self.step.job.obstacles.items() if runs >= ENOUGH_RUNS), "")
 
     def write_tests(self, role: str, goal: str = "") -> None:
-        """Dispatch the file's tester."""
         step, unit = self.step, self._unit
         task_id = ids.task_id(step.job.job_id, "test", role, unit.unit_id)
         work = TestWork(since=step.job.since, test_path=unit.test_path)
@@ -253,7 +251,6 @@ class ReviewedFile(Subject):
         self._enter(Stage.REVERT, task_id, reason=reason)
 
     def after_revert(self, revert: TaskState) -> None:
-        """End the unit after its changes, or only its tests, were reverted."""
         unit, reason = self._unit, self._unit.reason
         if isinstance(revert.result, Worked) and revert.result.stayed:
             reason += f"; others have built on {', '.join(revert.result.stayed[:5])}, which stay"
@@ -266,7 +263,6 @@ class ReviewedFile(Subject):
             self._fail(reason)
 
     def _enter(self, stage: Stage, *task_ids: str, **fields: object) -> None:
-        """Move the unit to a stage whose tasks were just dispatched."""
         self.step.put_unit(self._unit, stage=stage, tasks=task_ids, visits=self._unit.visits + 1, **fields)
 
     def _fail(self, reason: str) -> None:

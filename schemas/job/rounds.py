@@ -46,7 +46,6 @@ from codeconvoy.schemas.votes import PERSON
 
 
 def on_answered(step: Step, fact: RoundAnswered) -> None:
-    """End a round with the outcome that `proposals` has reported."""
     state, answer = current(step, fact.task_id, fact.round), fact.answer
     if state is None:
         return
@@ -131,7 +130,6 @@ def _count_strategy(step: Step, strategy: Strategy, *, is_resolved: bool) -> Non
 
 
 def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
-    """Record what a round has landed, and end its task if the result is the expected one."""
     work, result, changed = state.task.work, fact.result, fact.changed
     if result is None and kind_of(work).result is Worked:
         # The first answer was lost: its own file, at least, is to be judged.
@@ -178,7 +176,6 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
 
 
 def _go_on(step: Step, state: TaskState, result: Result) -> None:
-    """Take the job's next step after a task's result."""
     match result:
         case Imported():
             step.change(since=step.job.since or state.change)
@@ -284,7 +281,6 @@ def _reason_in(answer: Answer) -> Reason:
 
 
 def _with_attempts(answer: Answer, advice: str = "") -> Reason:
-    """Return the reason in an answer, followed by the strategies that have failed."""
     attempts = "".join(f"\n{tried.strategy}: {tried.reason}" for tried in answer.tried)
     return answer.reason + attempts + advice if attempts or advice else _reason_in(answer)
 
@@ -301,7 +297,6 @@ def _on_person_answered(step: Step, state: TaskState, answer: Answer) -> None:
 
 
 def _try_again(step: Step, state: TaskState, reason: Reason, answer: Answer | None = None) -> None:
-    """Begin the next round of a task, if that may help and there is one left."""
     if answer is not None and answer.kind is AnswerKind.SENT_BACK and kind_of(state.task.work).is_judgement:
         step.count(stale=1)
         state = _overtaken(state)
@@ -323,7 +318,6 @@ def _overtaken(state: TaskState) -> TaskState:
 
 
 def _may_help(state: TaskState, answer: Answer) -> bool:
-    """Return whether another round may succeed."""
     if state.task.role == PERSON:
         return False
     if state.author:  # another try costs less than the author's work, which would be wasted

@@ -27,7 +27,6 @@ def check_rules(rules: Iterable[UserMessage]) -> None:
 
 
 def with_rules(state: TaskState, rules: Sequence[UserMessage]) -> TaskState:
-    """Return an agent's task with the rules that it lacks."""
     task, work = state.task, state.task.work
     if not rules or kind_of(work).agent_kind is None:
         return state

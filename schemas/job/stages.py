@@ -93,7 +93,6 @@ def _start_edits(
 
 
 def advance(step: Step, unit_id: str) -> None:
-    """Move a unit on if all tasks of its stage have ended, unless the job's end is decided."""
     unit = step.units.get(unit_id)
     if unit is None or unit.stage.ended or step.job.ends_as is not None:
         return

@@ -154,7 +154,6 @@ class Stage(StrEnum):
 
 
 def merge_role(terms: Terms, strategy: Strategy) -> str:
-    """Return the role whose workers merge by a strategy."""
     return terms.merger if strategy is Strategy.SEMANTIC and terms.merger else MERGE_ROLE
 
 
@@ -472,7 +471,6 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
 
 def is_current(state: TaskState, deadline: int) -> bool:
-    """Return whether a task still waits for this deadline."""
     return state.status.is_open and state.deadline == deadline
 
 

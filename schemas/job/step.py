@@ -101,7 +101,6 @@ class Step:
         """The dependants of the tasks and units that have ended in this step."""
 
     def finish(self, **fields: Any) -> tuple[JobState, tuple[Command, ...]]:
-        """Return the folded job, with these fields replaced, and the commands."""
         while (first := self.deadlines.first) is not None and not is_current(self.tasks[first[1]], first[0]):
             self.deadlines = self.deadlines.without_first()
         job = msgspec.structs.replace(
@@ -122,11 +121,9 @@ class Step:
         return self.job.spec
 
     def change(self, **fields: Any) -> None:
-        """Replace plain fields of the job."""
         self.job = msgspec.structs.replace(self.job, **fields)
 
     def count(self, **more: int) -> None:
-        """Add to the tally."""
         new = {name: getattr(self.tally, name) + number for name, number in more.items()}
         self.tally = msgspec.structs.replace(self.tally, **new)
 
@@ -161,7 +158,6 @@ class Step:
     # Tasks --------------------------------------------------------------------------------------
 
     def put_task(self, state: TaskState) -> None:
-        """Replace a task, and keep count of the open ones and of what is waited for."""
         task_id = state.task.task_id
         before = self.tasks.get(task_id)
         number = before.number if before else len(self.tasks)  # also if it is dispatched twice
@@ -266,7 +262,6 @@ class Step:
         self.commands.append(Dispatch(state.task))
 
     def send_to_service(self, task_id: str, work: Work, path: str = "", unit: str = "") -> None:
-        """Dispatch the first round of a task to the service role that handles its kind."""
         self.send(task_id, kind_of(work).role, path, work, unit=unit)
 
     def send_again(self, state: TaskState, why: Reason | None, strategy: Strategy | None = None) -> None:
@@ -338,12 +333,10 @@ class Step:
         return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None, acceptance=None))
 
     def _with_last_round(self, state: TaskState) -> TaskState:
-        """Return the task with terms that state whether this is its last round."""
         terms = msgspec.structs.replace(state.task.terms, is_last_round=not self.can_retry(state))
         return msgspec.structs.replace(state, task=msgspec.structs.replace(state.task, terms=terms))
 
     def _with_rest_of_limit(self, state: TaskState) -> TaskState:
-        """Return the task with terms that state what its next round may cost."""
         if not (limit := self.spec.budget.task_usd):
             return state
         rest = max(1 / NANO, limit - state.control.nano_usd / NANO)  # 0 would be no limit
@@ -353,7 +346,6 @@ class Step:
         return msgspec.structs.replace(state, task=msgspec.structs.replace(state.task, terms=terms))
 
     def trouble(self, state: TaskState, reason: str) -> TaskState:
-        """Remember what kept a task from being done."""
         troubles = noted(state.troubles, reason[:MAX_REASON_CHARS], state.task.round)
         if troubles is not state.troubles:
             state = msgspec.structs.replace(state, troubles=troubles)
@@ -372,7 +364,6 @@ class Step:
         return self.spec.max_rounds + kind.extra_rounds + extra.free + min(extra.overtaken, MAX_OVERTAKEN)
 
     def can_retry(self, state: TaskState) -> bool:
-        """Return whether another round may follow a task's present one."""
         return state.task.round < self.last_round(state)
 
     def void(self, state: TaskState) -> None:
@@ -447,5 +438,4 @@ def strategies_for(overrides: Sequence[StrategyOverride], path: str) -> tuple[St
 
 
 def more(counts: Mapping[str, int], name: str) -> Mapping[str, int]:
-    """Return the counts with this one increased."""
     return {**counts, name: counts.get(name, 0) + 1}

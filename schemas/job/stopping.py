@@ -67,7 +67,6 @@ def _marked(state: TaskState, reason: str) -> TaskState:
 
 
 def end_stopped(step: Step, state: TaskState) -> None:
-    """End a stopped task whose round is over."""
     reason, task_id, slots = state.control.stop_reason, state.task.task_id, step.job.slots
     step.move(state, TaskEvent.CANCELLED, reason=reason, queued=None, troubles=())
     if task_id in slots.queue:

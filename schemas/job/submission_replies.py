@@ -81,7 +81,6 @@ def reply(step: Step) -> None:
 
 
 def refuse(step: Step, refusal: Refusal) -> None:
-    """Note what is wrong with a job that has not begun."""
     if step.job.refusal is None and step.job.planned is None:
         step.change(submissions=step.job.submissions.updated(refusal=refusal))
 

@@ -48,7 +48,6 @@ def with_message(state: TaskState, sent: MessageSent) -> TaskState:
 
 
 def without_answer(state: TaskState) -> TaskState:
-    """Return a task whose agent is asked to decide its open question itself."""
     return _append(state, NO_ANSWER, "") if state.question else state
 
 
@@ -157,7 +156,6 @@ def _mark_delivered(step: Step, task_ids: Sequence[str]) -> None:
 
 
 def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
-    """Have a task wait for the answer to its agent's question."""
     task, work = state.task, state.task.work
     assert isinstance(work, EditWork), "only authors ask"
     question = AgentQuestion(
@@ -179,7 +177,6 @@ def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
 
 
 def end_wait(step: Step, state: TaskState) -> None:
-    """Resume a task that has waited for an answer."""
     step.restart_deadline()
     step.resume(state)
 

@@ -32,12 +32,10 @@ MAX_COMMANDS = 1_000
 
 
 def takes_messages(job: JobState) -> bool:
-    """Return whether a job can still start a round for a message."""
     return job.status is JobStatus.RUNNING and job.ends_as is None
 
 
 def on_command(step: Step, fact: CommandSubmitted) -> None:
-    """Apply a command, or refuse it."""
     try:
         outcome = _apply(step, fact)
     except BadInput as error:

@@ -14,7 +14,6 @@ _ID = re.compile(rf"\w[\w.-]{{0,{MAX_ID_CHARS - 1}}}")
 
 
 def order_problems(tasks: Sequence[TaskSpec]) -> Iterator[BadInput]:
-    """Yield everything that prevents putting the tasks in order."""
     positions: dict[str, int] = {}
     for i, task in enumerate(tasks):
         if task.id and positions.setdefault(task.id, i) != i:

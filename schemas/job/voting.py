@@ -16,7 +16,6 @@ MAX_VOTER_CHARS = 200
 
 
 def ballots_of(states: Iterable[TaskState]) -> tuple[Ballot, ...]:
-    """Return a ballot for each review task that has ended."""
     return tuple(
         _ballot(state, state.task.work)
         for state in states
@@ -56,7 +55,6 @@ def ask_arbiter(step: Step, reviews: Sequence[TaskState]) -> str:
 
 
 def awaits_vote(state: TaskState) -> bool:
-    """Return whether a task waits for `convoy approve` or `convoy reject`."""
     return state.status is TaskStatus.HUMAN and state.task.role == PERSON
 
 

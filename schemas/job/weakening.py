@@ -8,7 +8,6 @@ from codeconvoy.schemas.job.state import TaskState
 
 
 def after_failed_check(state: TaskState) -> TaskState:
-    """Return a task whose further proposals follow a failed check."""
     return _with_terms(state, has_failed_check=True)
 
 
@@ -18,7 +17,6 @@ def questioned(state: TaskState) -> TaskState:
 
 
 def weakening_feedback(answer: Answer) -> str:
-    """Ask an author to restore the tests or the check."""
     undo = "Undo that" if any(finding.silences for finding in answer.weakened) else "Restore them"
     return (
         f"{answer.reason}\n"

@@ -26,7 +26,6 @@ class KeptTests(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def kept_tests(units: Iterable[Unit]) -> KeptTests:
-    """Count the tests of these units."""
     asked, missing = 0, Counter[str]()
     for unit in units:
         if not unit.tester and not unit.untested:

@@ -54,7 +54,6 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
 def after_check(
     gate: GateState, head: int, output: str = "", cause: str = "", *, has_passed: bool, is_fresh: bool = False
 ) -> GateState:
-    """Return the gate after a snapshot was found green or red."""
     if has_passed:
         return _on_pass(gate, head, is_fresh)
     if head < max(gate.green or 0, gate.red or 0):
@@ -63,7 +62,6 @@ def after_check(
 
 
 def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Workspace:
-    """Return the workspace after a record about its gate."""
     base, gate = workspace.base, workspace.gate
     if base is None or base.gate is None:
         return workspace

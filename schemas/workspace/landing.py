@@ -219,7 +219,6 @@ def _on_closed_job(
 def _settle(
     workspace: Workspace, record: ProposalRecord, known: Round, answer: Answer
 ) -> tuple[Workspace, Verdict]:
-    """Give a round its final answer."""
     settled = msgspec.structs.replace(known, answer=answer, conflict=None, queued=NOT_QUEUED)
     return _put_round(workspace, record, settled), Verdict(answer, conflict=known.conflict)
 
@@ -302,7 +301,6 @@ def needs_merge(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
 
 
 def moved_files(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
-    """Return the files that a proposal edits and that others have changed since."""
     return tuple(edit.path for edit in proposed.edits if not _fits(workspace, proposed, edit))
 
 
@@ -320,7 +318,6 @@ def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
 
 
 def _may_overwrite(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
-    """Return whether a proposal may overwrite other changes."""
     merge, conflict = proposed.merge, known.conflict
     if merge is None:
         return strategies_of(workspace, proposed)[:1] == (Strategy.LAST_WRITER_WINS,)

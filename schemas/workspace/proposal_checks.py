@@ -45,7 +45,6 @@ def _check_size(proposed: Proposed) -> None:
 
 
 def _check_edit(edit: Edit, proposed: Proposed, workspace: Workspace) -> None:
-    """Refuse an edit that is unsafe, or that contradicts itself or its snapshot."""
     base, result, content = edit.base, edit.result, edit.content
     for side in (base, result):
         if side is not None and side.mode is Mode.SUBMODULE and not proposed.commit:
@@ -73,7 +72,6 @@ def _check_path(path: str) -> None:
 
 
 def _check_target(path: str, target: bytes) -> None:
-    """Refuse a symbolic link that leads out of the repository."""
     to = target.decode("utf-8", "surrogateescape")
     reached = posixpath.normpath(posixpath.join(posixpath.dirname(path), to))
     if to.startswith("/") or reached == ".." or reached.startswith("../") or reached.split("/")[0] == ".git":

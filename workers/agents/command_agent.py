@@ -319,7 +319,6 @@ class _Program(asyncio.SubprocessProtocol):
 
     @property
     def flooded(self) -> bool:
-        """Whether the output is larger than any answer may be."""
         return len(self.out) > MAX_OUTPUT_BYTES
 
     def process_exited(self) -> None:
@@ -333,7 +332,6 @@ class _Program(asyncio.SubprocessProtocol):
             self.ended.set_result(None)
 
     def kill(self) -> None:
-        """Kill the program with its whole process group."""
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
 

@@ -26,13 +26,11 @@ def fenced(title: str, text: str) -> str:
 
 
 def weakening_parts(findings: Sequence[CheckFinding]) -> tuple[str, ...]:
-    """Show a reviewer how a change weakens the tests or the check; nothing if it does not."""
     request = "The change weakens tests or the check, as listed below. Reject it unless its task needs that."
     return (request, fenced("What it weakens", "\n".join(describe_findings(findings)))) if findings else ()
 
 
 def arbitration_parts(ballots: Sequence[Ballot]) -> tuple[str, str]:
-    """Return the request to an arbiter, and the votes of both sides."""
     return (
         "You are the arbiter: the reviewers disagree, and your vote decides. Check each of their arguments "
         "against the code. If you reject the change, name the objections that hold.",
@@ -41,7 +39,6 @@ def arbitration_parts(ballots: Sequence[Ballot]) -> tuple[str, str]:
 
 
 def discussion_parts(work: ReviewWork) -> tuple[str, str]:
-    """Return the request to follow up on earlier votes, and these votes with the author's reply."""
     votes = (fenced(f"An earlier vote of {ballot.voter}", str(ballot)) for ballot in work.earlier_votes)
     reply = [fenced("The author's reply", work.reply)] if work.reply else []
     return (

@@ -32,7 +32,6 @@ def too_many_bytes(sizes: Mapping[str, int], unread: Sequence[str] = ()) -> str:
 
 
 def patch_hint(task_id: str) -> str:
-    """Name the command that prints a task's edits."""
     return f"Get its edits as a patch: convoy task show {task_id} --diff"
 
 

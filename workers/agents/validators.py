@@ -237,7 +237,6 @@ def standard(options: Mapping[str, str]) -> tuple[Validator, ...]:
 
 
 def _written(context: Context, answer: Answer) -> list[tuple[str, bytes, bytes | None]]:
-    """Return the path, new content and old content of each file that an answer writes."""
     if not isinstance(answer, Edits):
         return []
     base = writable(context)

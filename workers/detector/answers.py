@@ -127,7 +127,6 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
 
 
 def merge_task_of(record: ProposalRecord, verdict: Verdict) -> Task | None:
-    """Return the merge task that a record calls for; None if there is none."""
     conflict = verdict.conflict
     if conflict is None or verdict.answer is not None:
         return None

@@ -108,7 +108,6 @@ def _type_of(changed: Changed, proposed: Proposed) -> EventType:
 def _unresolved(
     record: ProposalRecord, verdict: Verdict, answer: Answer, before: Workspace
 ) -> tuple[str, ...]:
-    """Return the files in conflict, if a proposal ends because of them."""
     if verdict.conflict is not None:
         return verdict.conflict.files
     proposed = record.payload

@@ -20,7 +20,6 @@ _Entry = TypeVar("_Entry")
 
 
 def gather(field: Callable[[Ecosystem], Iterable[_Entry]]) -> tuple[_Entry, ...]:
-    """Return the entries that all ecosystems have in one field."""
     return tuple(entry for ecosystem in ECOSYSTEMS for entry in field(ecosystem))
 
 

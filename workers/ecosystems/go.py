@@ -37,7 +37,6 @@ def _report_go(packages: str) -> Reporting:
 
 
 def _read_go(settings: ToolSettings) -> None:
-    """Read the file that `go env -w` writes, and Go's variables."""
     path = settings.locate("GOENV", settings.locate("XDG_CONFIG_HOME", ".config") / "go/env")
     values = dict(ASSIGNMENT.findall("".join(read_existing(path))))
     values |= {name: value for name, value in settings.environment.items() if value}

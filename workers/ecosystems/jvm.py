@@ -50,7 +50,6 @@ def _report_gradle(check: str) -> Reporting:
 
 
 def _read_maven(settings: ToolSettings) -> None:
-    """Read the user's settings.xml and that of the Maven on the PATH."""
     files = list(parse_maven_files(settings))
     logins = {
         server.findtext("id"): server_login(server)
@@ -95,7 +94,6 @@ def parse_maven_files(settings: ToolSettings) -> Iterator[Element]:
 
 
 def server_login(server: Element) -> str:
-    """Return the Authorization header for a server entry; empty if it has no login."""
     for header in server.iterfind("configuration/httpHeaders/property"):
         if header.findtext("name") == "Authorization":
             return header.findtext("value", "")

@@ -74,7 +74,6 @@ def basic_login(user: str, password: str) -> str:
 
 
 def login_in(url: str) -> str:
-    """Return the Authorization header for the login in a URL; empty if it has none."""
     parts = urlsplit(url)
     return (
         "" if parts.username is None else basic_login(unquote(parts.username), unquote(parts.password or ""))

@@ -74,7 +74,6 @@ def _script(files: ProjectFiles, manifest: str, name: str) -> str:
 
 
 def _members(files: ProjectFiles) -> dict[str, Mapping[str, Any]]:
-    """Return the manifests of a workspace's packages, by their paths."""
     declared = files.table(_PNPM_WORKSPACE).get("packages") or files.table(_PACKAGE).get("workspaces")
     if isinstance(declared, dict):
         declared = declared.get("packages")
@@ -114,7 +113,6 @@ def _is_yarn_4(files: ProjectFiles) -> bool:
 
 
 def _used_by(members: Mapping[str, Mapping[str, Any]], path: str) -> list[str]:
-    """Return the paths of the members that one member depends on."""
     tables = (members[path].get(key) for key in ("dependencies", "devDependencies"))
     names = {name for table in tables if isinstance(table, dict) for name in table}
     return [other for other, manifest in members.items() if str(manifest.get("name")) in names]
@@ -166,7 +164,6 @@ def _report_node(files: ProjectFiles, run: str, script: str) -> Reporting | None
 
 
 def _read_npm(settings: ToolSettings) -> None:
-    """Read .npmrc, which pnpm and Yarn 1 use too, and the variables `npm_config_…`."""
     variables = settings.variables_with("NPM_CONFIG_")
     own = settings.home / variables.get("userconfig", ".npmrc")
     node = shutil.which("node", path=settings.environment.get("PATH", ""))

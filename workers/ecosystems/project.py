@@ -58,11 +58,9 @@ class ProjectFiles:
     read: Callable[[str], bytes]
 
     def has(self, *paths: str) -> bool:
-        """Return whether any of these files exists."""
         return any(path in self.paths for path in paths)
 
     def text(self, path: str) -> str:
-        """Return the text of a file; empty if it does not exist."""
         return self.read(path).decode("utf-8-sig", "replace") if self.has(path) else ""
 
     def table(self, path: str, *keys: str) -> Mapping[str, Any]:

@@ -173,7 +173,6 @@ def _kind(files: ProjectFiles, name: str, prepare: str, python: str) -> ProjectK
 
 
 def _for_tests(groups: Mapping[str, object]) -> str:
-    """Return the name of the group of dependencies that tests need; empty if there is none."""
     usual = [name for name in _FOR_TESTS if name in groups]
     with_pytest = [name for name in (*usual, *groups) if "pytest" in str(groups[name])]
     return next(iter(with_pytest or usual), "")
@@ -228,7 +227,6 @@ def _report_pytest(check: str) -> Reporting:
 
 
 def _read_pip(settings: ToolSettings) -> None:
-    """Read pip.conf and the variables `PIP_…`."""
     parser = configparser.RawConfigParser(strict=False)
     activated = settings.environment.get("VIRTUAL_ENV") or settings.environment.get("CONDA_PREFIX")
     for text in read_existing(
@@ -252,7 +250,6 @@ def _read_pip(settings: ToolSettings) -> None:
 
 
 def _read_uv(settings: ToolSettings) -> None:
-    """Read uv.toml and the variables `UV_…`."""
 
     def login(index: str) -> str:
         prefix = f"UV_INDEX_{variable_name(index)}_"

@@ -40,7 +40,6 @@ def _report_rust(files: ProjectFiles, options: str) -> Reporting | None:
 
 
 def _read_cargo(settings: ToolSettings) -> None:
-    """Read config.toml and credentials.toml in Cargo's home, and the variables `CARGO_REGISTRIES_…`."""
     home = settings.locate("CARGO_HOME", ".cargo")
     values, logins = (
         tomllib.loads(next(read_existing(home / name, home / f"{name}.toml"), ""))

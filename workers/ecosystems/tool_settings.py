@@ -38,7 +38,6 @@ class ToolSettings:
         return Path(self.environment.get("HOME") or os.path.expanduser("~"))
 
     def locate(self, variable: str, default: str | Path) -> Path:
-        """Return the absolute path in a variable, or else a default below the home."""
         named = self.environment.get(variable, "")
         return Path(named) if os.path.isabs(named) else self.home / default
 
@@ -70,7 +69,6 @@ class ToolSettings:
         return kept
 
     def add_certificates(self, name: str) -> None:
-        """Record a file of certificate authorities, if it exists."""
         path = self.home / name.removeprefix("~/")
         if name and os.path.isfile(path):
             self.certificates.append(str(path))
@@ -85,7 +83,6 @@ class ToolSettings:
 
 
 def read_existing(*paths: str | Path) -> Iterator[str]:
-    """Yield the text of each of these files that the worker may read."""
     for path in paths:
         if os.path.isfile(path) and os.access(path, os.R_OK):
             yield Path(path).read_text(encoding="utf-8-sig", errors="replace")

@@ -28,7 +28,6 @@ class Attributes:
     """Looks up the attributes that `.gitattributes` files give to each path. Use as a context manager."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
-        """Takes the contents of these files, by path."""
         self._files = files
         self._directory = tempfile.TemporaryDirectory(prefix="convoy-attributes-")
         self._repo: pygit2.Repository | None = None
@@ -55,7 +54,6 @@ class Attributes:
         return named if isinstance(named, str) else ""
 
     def is_crlf(self, path: str) -> bool:
-        """Return whether git checks a text file out with CRLF line ends."""
         return self._get(path, "eol") == "crlf" and self._get(path, "text") is not False
 
     def is_union(self, path: str) -> bool:

@@ -59,7 +59,6 @@ def _as_cloned(repo: pygit2.Repository, branch: str) -> BaseBranches:
 
 
 def _upstream_of(repo: pygit2.Repository, branch: str) -> tuple[str, str]:
-    """Return the remote of a branch's upstream, and the ref that tracks it; empty if there is none."""
     try:
         name = repo.branches.local[branch].upstream_name
         return "" if name.startswith(HEADS) else repo.config[f"branch.{branch}.remote"] or "", name
@@ -78,7 +77,6 @@ def _declared_default(repo: pygit2.Repository, remote: str) -> str:
 
 
 def _tips(repo: pygit2.Repository, names: Iterable[str]) -> dict[str, str]:
-    """Return the commit of each of these refs that exists."""
     tips = {}
     for name in names:
         try:

@@ -175,14 +175,12 @@ class _Writer:
         yield b"M %o %s %s\n" % (mode, blob.encode(), _quoted(path))
 
     def _blob(self, path: str) -> str:
-        """Return the blob that the commit before holds at a path; empty: none."""
         if path in self.written:
             return self.written[path][0]
         there = entry_at(self.repo, self.parent, path)
         return there.blob if there else ""
 
     def _content(self, path: str) -> bytes:
-        """Return the content that the commit before holds at a path; empty: none."""
         blob, content = self.written.get(path, ("", None))
         if content is not None:
             return content

@@ -71,7 +71,6 @@ def changed_since(known: Mapping[str, SeenFile], changes: Sequence[Change]) -> d
 
 
 def is_in_git(file: SeenFile) -> bool:
-    """Return whether the file exists and its content has to be read from the repository."""
     return file.content is None and file.entry is not None and file.entry.mode is not Mode.SUBMODULE
 
 

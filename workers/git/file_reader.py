@@ -36,7 +36,6 @@ class FileReader:
         return next((file for file in reversed(versions) if file.change <= change), SeenFile(path))
 
     async def fill(self, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
-        """Return the same files, with the contents that they lack."""
         if not any(map(is_in_git, files)):
             return files
         view = await self.workspaces.view(workspace)

@@ -70,14 +70,12 @@ def _has_own(repo: pygit2.Repository, commit: str) -> bool:
 
 
 def init_bare(directory: Path) -> None:
-    """Make an empty bare repository, without the templates and settings of this machine."""
     for part in (_PACKS, "objects/info", "refs"):
         (directory / part).mkdir(parents=True)
     (directory / "HEAD").write_text("ref: refs/heads/main\n")
 
 
 def link_packs(source: Path, target: Path) -> None:
-    """Give a bare repository the packs of another one."""
     # git finds a pack by its index, so that comes last.
     for file in sorted((source / _PACKS).iterdir(), key=lambda file: file.suffix == ".idx"):
         link = target / _PACKS / file.name
@@ -89,7 +87,6 @@ def link_packs(source: Path, target: Path) -> None:
 
 
 def shallow_commits(git_directory: Path) -> list[str]:
-    """Return the commits at which the history of a shallow clone ends."""
     file = git_directory / "shallow"
     return file.read_text().split() if file.exists() else []
 

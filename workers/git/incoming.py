@@ -32,7 +32,6 @@ class Lineage:
     """The number of published changes that were not read."""
 
     def after(self, number: int) -> Sequence[Change]:
-        """Return the changes after this one."""
         assert number >= self.since, "these changes were not read"
         return self.changes[number - self.since :]
 

@@ -47,7 +47,6 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[
 
 
 def conflicting_paths(repo: pygit2.Repository, branch: str, ref: str) -> list[str]:
-    """Return the files that git can't merge between two commits, sorted."""
     if contains(repo, branch, ref):
         return []
     merged = repo.merge_commits(pygit2.Oid(hex=branch), pygit2.Oid(hex=ref))

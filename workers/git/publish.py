@@ -179,7 +179,6 @@ def _read(path: Path) -> str:
 
 
 def _resolved(repo: pygit2.Repository, name: str) -> str:
-    """Return the ref that a symbolic one leads to."""
     for _ in range(_MAX_LINKS):
         reference = repo.references.get(name) if pygit2.reference_is_valid_name(name) else None
         if reference is None or not isinstance(reference.target, str):

@@ -31,7 +31,6 @@ class Transport:
     """The names of the clone's settings that are not followed."""
 
     def config_file(self, *, has_token: bool) -> str:
-        """Return the settings as the text of a repository's `config`."""
         return "".join(_as_text(key, value) for key, value in self._entries(has_token))
 
     def host_name(self, destination: str) -> str:

@@ -53,7 +53,6 @@ def find_remotes(repo: pygit2.Repository, ref: str, wanted: PullRequestSpec) -> 
 
 
 def without_login(url: str) -> str:
-    """Return a URL without the user and the password that HTTP would send."""
     return _LOGIN.sub(r"\1", url)
 
 

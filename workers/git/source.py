@@ -193,7 +193,6 @@ def ref_name(source: Source, ref: str) -> str:
 
 
 def _head_name(source: Source) -> str:
-    """Return the branch that `HEAD` is on, or else its commit."""
     if isinstance(source.location, Local):
         return source.commit if source.opened.head_is_detached else source.opened.head.name
     try:
@@ -210,7 +209,6 @@ def _lookup(repo: pygit2.Repository, ref: str) -> pygit2.Reference | None:
 
 
 def ref_tip(source: Source, ref: str) -> str | None:
-    """Return the commit that a ref names now; None if the ref is gone."""
     return _resolve(source.opened, ref)
 
 

@@ -37,7 +37,6 @@ def files_of(repo: pygit2.Repository, commit: str) -> dict[str, Entry]:
 
 
 def entry_at(repo: pygit2.Repository, commit: str, path: str) -> Entry | None:
-    """Return a commit's entry at a path; None if there is no such file."""
     tree = repo[commit].peel(pygit2.Tree)
     if path not in tree:
         return None

@@ -76,6 +76,5 @@ class ModelMetrics:
         self.moved = MovedCalls(registry)
 
     def count_left_out(self, prompt: Prompt) -> None:
-        """Count what did not fit into a prompt."""
         self.left_out.labels("shown").inc(prompt.files_left_out)
         self.left_out.labels("mapped").inc(prompt.unmapped)

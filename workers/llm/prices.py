@@ -197,7 +197,6 @@ def _models_of(vendor: str) -> list["ModelInfo"]:
 
 
 def _family(model: str) -> frozenset[str]:
-    """Return the words of a model's name, such as `claude` and `opus`."""
     return frozenset(re.findall(r"[a-z]+", model)) - _NOT_A_FAMILY
 
 

@@ -169,17 +169,11 @@ class PromptStore(Protocol):
         """Keep a call with its texts; False if a text was too large and only the call is kept."""
         ...
 
-    async def calls(self, workspace: str, task_id: str) -> tuple[KeptCall, ...]:
-        """Return the calls of a task that are kept, in order."""
-        ...
+    async def calls(self, workspace: str, task_id: str) -> tuple[KeptCall, ...]: ...
 
-    async def prompt(self, workspace: str, sha: str) -> KeptPrompt | None:
-        """Return a prompt, or None if it is no longer stored."""
-        ...
+    async def prompt(self, workspace: str, sha: str) -> KeptPrompt | None: ...
 
-    async def reply(self, workspace: str, sha: str) -> str | None:
-        """Return a reply, or None if it is no longer stored."""
-        ...
+    async def reply(self, workspace: str, sha: str) -> str | None: ...
 
     async def forget(self, workspace: str) -> int:
         """Erase everything of a workspace. Return the number of texts and lists."""
@@ -225,7 +219,6 @@ class RedisPrompts(PromptStore):
     async def add_to_transcript(
         self, workspace: str, task_id: str, entries: Sequence[TranscriptEntry]
     ) -> None:
-        """Append a batch of entries to the transcript of a task."""
         batch = zlib.compress(msgspec.msgpack.encode((uuid.uuid4().hex, entries)), _LEVEL)
         args: list[bytes | int] = [self._keep.seconds, self._keep.megabytes * 2**20, MAX_BATCHES, batch]
         with unavailable_on_error():
@@ -271,12 +264,10 @@ class RedisPrompts(PromptStore):
 
 
 def is_prompt_key(key: bytes) -> bool:
-    """Return whether a key of Redis belongs to `RedisPrompts`, under any prefix."""
     return key.startswith(b"{") and key.partition(b":")[2].startswith(b"kept}:")
 
 
 def prompt_of(request: Call, redact: Redact) -> KeptPrompt:
-    """Return the copy of a prompt that is kept."""
     schema = request.json_schema
     return KeptPrompt(
         system=redact(request.system),
@@ -294,7 +285,6 @@ def reply_key(text: str) -> str:
 
 
 def _packed(text: object) -> bytes | None:
-    """Compress a text; None if it is too large."""
     plain = msgspec.msgpack.encode(text)
     packed = zlib.compress(plain, _LEVEL) if len(plain) <= MAX_PLAIN_BYTES else b""
     return packed if 0 < len(packed) <= MAX_TEXT_BYTES else None

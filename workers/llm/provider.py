@@ -81,9 +81,7 @@ class Meter(Protocol):
 class Receiver(Protocol):
     """The program whose request is forwarded: it gets the response while it comes."""
 
-    def is_gone(self) -> bool:
-        """Return whether the caller has closed its connection."""
-        ...
+    def is_gone(self) -> bool: ...
 
     async def begin(self, status: int, headers: Mapping[str, str]) -> None:
         """Send the head of the response. From here on the request can't be tried again."""
@@ -93,9 +91,7 @@ class Receiver(Protocol):
         """Send a part of the body. It is dropped if the caller has disconnected."""
         ...
 
-    async def end(self) -> None:
-        """Complete the response."""
-        ...
+    async def end(self) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,7 +264,6 @@ class CallFailed(AgentError):
         return self.reason
 
     def append(self, text: str) -> None:
-        """Add text to the end of the cause."""
         self.cause += text
         self.reason += text
 
@@ -324,7 +319,6 @@ def fingerprint(provider: str, request: Call) -> str:
 
 
 def input_tokens(request: Call) -> int:
-    """Estimate the input tokens of a call."""
     if request.forwarded is not None:
         return min(tokens.estimate(request.forwarded.body), request.forwarded.max_tokens_in)
     return tokens.estimate(request.system, *(message.content for message in request.messages))

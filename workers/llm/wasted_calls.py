@@ -63,17 +63,13 @@ class MovedCalls:
             spent.used += tokens
 
     def finished(self, request: Call, usage: Usage) -> None:
-        """Count a request that was answered."""
         self._use(request, usage.tokens_in + usage.tokens_out)
 
     def cancelled(self, request: Call) -> None:
-        """Count a request that was cancelled before its reply."""
         self._use(request, input_tokens(request))
 
     def moved(self, role: str, policy: str) -> None:
-        """Count that a file has changed during a call."""
         self._calls.labels(role, policy).inc()
 
     def wasted(self, role: str, tokens: int) -> None:
-        """Count the tokens that were wasted because a file has changed."""
         self._wasted.labels(role).inc(tokens)

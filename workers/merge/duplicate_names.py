@@ -60,7 +60,6 @@ def names_in(path: str, content: bytes) -> frozenset[str]:
 
 
 def format_of(path: str) -> str:
-    """Return the language or data format of a file; empty if it is unknown."""
     return _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))[1]
 
 
@@ -72,7 +71,6 @@ def compiled_language(path: str) -> str:
 
 
 def _doubles(read: Read, content: bytes) -> Counter[str]:
-    """Return how often each name occurs again in its scope."""
     counts: Counter[tuple[int, str]] = Counter()
     for name, count in Counter(_found(read, content)).items():
         counts[name.scope, name.label] += 1 if name.source else count

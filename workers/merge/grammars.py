@@ -187,7 +187,6 @@ def _script_export(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 
 def _script_assignment(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """Label an assigned member, such as `module.exports.load` or `Door.prototype.open`."""
     left = node.child_by_field_name("left")
     if left is not None and left.type == "member_expression":
         yield _text(left)

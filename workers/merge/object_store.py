@@ -45,7 +45,6 @@ class ObjectStore:
         return self._objects.held[Oid(hex=blob).raw][1]
 
     def tree(self, files: Tree) -> Oid:
-        """Build a tree of these files. Contents that no merge reads need not be held."""
         index = pygit2.Index()
         for path, entry in files.items():
             oid = Oid(hex=entry.blob)
@@ -81,7 +80,6 @@ class ObjectStore:
 
 
 def entry_of(entry: IndexEntry) -> Entry:
-    """Return the entry of an index as the logs name it."""
     return Entry(blob=str(entry.id), mode=_MODES[entry.mode])
 
 
@@ -91,7 +89,6 @@ def file_entry(content: bytes) -> Entry:
 
 @contextmanager
 def object_store() -> Iterator[ObjectStore]:
-    """Open a fresh store, which is discarded at the end of the block."""
     with tempfile.TemporaryDirectory(prefix="convoy-merge-") as name:
         directory = Path(name)
         for part in ("objects", "refs", "info"):

@@ -89,7 +89,6 @@ class _Restorer:
         return self._result
 
     def _edited_files(self) -> Iterator[tuple[History, FileVersion]]:
-        """Yield each file that others have changed, with what the agent has made of it."""
         histories = self._work.histories
         candidates = [edit for edit in self._edits.values() if edit.path in histories or edit.before is None]
         renames = find_renames(candidates, self._work.contents)

@@ -38,7 +38,6 @@ def merge_text(sides: Sides, style: Style = "") -> bytes | None:
 
 
 def conflict_reason(path: str, sides: Sides) -> str:
-    """Return the reason, for people and agents, why git can't merge a text."""
     if is_lock_file(path):
         return f"both sides changed a lock file: {REGENERATE}"
     return "both sides created it" if sides.base is None else "both sides changed the same or adjacent lines"

@@ -144,7 +144,6 @@ def _as_utf8(content: bytes) -> bytes:
 
 
 def _flaw(parse: Callable[[bytes], None], content: bytes) -> str:
-    """Return why the content can't be parsed, or the empty string."""
     try:
         parse(content)
     except NOT_PYTHON as error:

@@ -190,7 +190,6 @@ class _UnsetField(BadInput):
 
 @contextmanager
 def _naming_field(role: Role, place: str) -> Iterator[None]:
-    """Name the field of the provider that is meant."""
     own = f"roles.{role.name}"
     try:
         yield
@@ -208,7 +207,6 @@ def _agent(
     count: Callable[[EditFlaw], None],
     measure: Callable[[Prompt], None],
 ) -> Agent:
-    """Return the agent of a role's one provider."""
     match role.provider:
         case "codemod":
             return _codemod(role)
@@ -296,7 +294,6 @@ def _check_options(role: Role, known: Mapping[str, tuple[str, str]]) -> None:
 
 
 def _codemod(role: Role) -> Agent:
-    """Return the rule-based agent of a role, once its rules and other options are ones that ruff knows."""
     _check_options(role, _CODEMOD_OPTIONS)
     agent = codemod_agent(role)
     check_codemod(role)
@@ -350,7 +347,6 @@ def _access(role: Role, credentials: Credentials, known: Mapping[str, tuple[str,
 
 
 def _argv(role: Role) -> Sequence[str]:
-    """Return the program and arguments of a command role, after checking that the program exists."""
     field = f"roles.{role.name}.options.argv"
     try:
         argv = shlex.split(role.options.get("argv", ""))
@@ -365,7 +361,6 @@ def _argv(role: Role) -> Sequence[str]:
 
 
 def _validators(role: Role) -> tuple[Validator, ...]:
-    """Return the validators that a role names besides the standard ones, separated by commas."""
     names = [name.strip() for name in role.options.get("validators", "").split(",") if name.strip()]
     return tuple(_load(VALIDATORS_GROUP, name, f"roles.{role.name}.options.validators") for name in names)
 

@@ -203,7 +203,6 @@ class Handlers:
         return AgentTasks(CodingAgent(tools), tools.held, role.lens)
 
     def _mapper(self, role: Role) -> Mapper | None:
-        """Return the maker of the repository's maps, if the role's agent is shown one."""
         if not (tokens := map_tokens(role)):
             return None
         # A map is kept as long as the replies to the prompts that hold it.

@@ -95,7 +95,6 @@ class _RolesFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def builtin_roles() -> tuple[Role, ...]:
-    """Return the built-in roles: five for a model, the rule-based ones, and coding agents."""
     models = tuple(
         Role(name=name, kind=kind, description=description, provider="", prompt=DEFAULT_PROMPTS[kind])
         for name, kind, description in (
@@ -223,7 +222,6 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
 
 
 def _next(entries: tuple[_NextEntry, ...], field: str) -> tuple[NextProvider, ...]:
-    """Return the further providers that a table names."""
     if len(entries) > MAX_NEXT:
         raise BadInput(f"{field}.next", f"{len(entries)} are more than {MAX_NEXT}", "Name fewer")
     for i, entry in enumerate(entries):

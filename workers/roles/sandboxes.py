@@ -9,7 +9,6 @@ from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 
 
 def toolchains_of(sandbox: SandboxSettings) -> Toolchains:
-    """Find the tools of this process's user, and add those that the settings name."""
     return find_toolchains(os.environ, sandbox.paths, sandbox.variables, sandbox.mirrors, sandbox.files)
 
 

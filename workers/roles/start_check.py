@@ -75,7 +75,6 @@ async def _ask(role: Role, credentials: Credentials, seconds: float) -> CallFail
 
 
 def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
-    """Interpret a server's response for a role."""
     server = server_of(role)
     if failed is None:
         return ModelCheck(server)

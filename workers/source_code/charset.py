@@ -94,7 +94,6 @@ class Charset:
 
     @property
     def name(self) -> str:
-        """The usual name of the encoding, for people."""
         plain = self.codec.upper().replace("_", "-")
         return _NAMES.get(
             self.codec, re.sub(r"^CP(?=125\d$)", "Windows-", re.sub(r"^ISO(?=\d)", "ISO-", plain))
@@ -151,7 +150,6 @@ def charset_of(content: bytes) -> Charset:
 
 
 def as_utf_8(content: bytes) -> bytes:
-    """Return the file's text in UTF-8, for tools that read nothing else."""
     charset = charset_of(content)
     return content if charset == UTF_8 else charset.decode(content).encode("utf-8", "replace")
 
@@ -199,7 +197,6 @@ def _decodes(content: bytes, codec: str) -> bool:
 
 
 def _first(content: bytes, names: Iterable[str]) -> str:
-    """Return the first of these encodings that explains all bytes; empty if none does."""
     return next((name for name in names if _decodes(content, name)), "")
 
 
@@ -269,7 +266,6 @@ def _is_typographic(text: str) -> bool:
 
 
 def _free_mark(text: str) -> str:
-    """Return a character that the text does not hold."""
     return next(mark for mark in _marks() if mark not in text)
 
 

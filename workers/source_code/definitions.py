@@ -85,14 +85,12 @@ def mentioned(name: str, path: str, texts: Sequence[str]) -> bool:
 
 
 def asks_for_blank(path: str, text: str) -> bool:
-    """Return whether a text asks for a file to become empty."""
     name = re.escape(path.rpartition("/")[2])
     what = rf"(?:[`'\"]?(?:[\w.-]+/)*{name}(?!\w)|files?\b|contents?\b|everything\b)"
     return re.search(_BLANKED.format(what=what), text, re.IGNORECASE | re.MULTILINE) is not None
 
 
 def _names(path: str, content: bytes) -> _Names | None:
-    """Return the names of a file; None if it is not Python."""
     if not path.endswith(SUFFIXES):
         return None
     try:

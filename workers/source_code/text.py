@@ -41,7 +41,6 @@ class Text:
 
     @property
     def usual_end(self) -> str:
-        """The end that most lines have."""
         ends = Counter(end for end in self.ends if end)
         return ends.most_common(1)[0][0] if ends else self.new_end
 

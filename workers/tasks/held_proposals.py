@@ -82,7 +82,6 @@ class HeldProposals:
         return replace(edit, base=base.entry, found_at=base.offset)
 
     async def open(self, workspace: str, held: HeldProposal) -> HeldChange:
-        """Read a proposal with the contents of its files and its diff."""
         proposed = await self.read(workspace, held)
         before, after = await self._versions(workspace, proposed)
         change = await asyncio.to_thread(compare_files, before, after, proposed.weakened)
@@ -147,7 +146,6 @@ def _keeps_content(edit: Edit) -> bool:
 
 
 async def change_of_file(files: FileReader, task: Task, since: int, until: int) -> WholeChange:
-    """Return how the file of a task differs between two snapshots."""
     versions = [await files.version(task.workspace, task.path, number) for number in (since, until)]
     before, after = await files.fill(task.workspace, versions)
     return await asyncio.to_thread(compare_files, [before], [after])
@@ -156,7 +154,6 @@ async def change_of_file(files: FileReader, task: Task, since: int, until: int) 
 def compare_files(
     before: Sequence[SeenFile], after: Sequence[SeenFile], weakened: tuple[CheckFinding, ...] = ()
 ) -> WholeChange:
-    """Compare two versions of the same files."""
     with object_store() as store:
         for file in (*before, *after):
             if file.content is not None:

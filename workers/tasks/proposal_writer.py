@@ -70,7 +70,6 @@ class ProposalWriter:
         )
 
     def outgoing(self, record: ProposalRecord) -> Outgoing:
-        """Return the record as it is written."""
         return Outgoing(self.topic, record.workspace, self.encode(record))
 
     async def append(self, record: ProposalRecord) -> None:
@@ -82,7 +81,6 @@ class ProposalWriter:
         await self.producer.write(self.tracing.stamped([self.outgoing(record) for record in records]))
 
     async def store(self, record: ProposalRecord) -> None:
-        """Write a record to the log of results, and wait until it is acknowledged."""
         stored = StoredResult(proposal=record)
         await self._write(Outgoing(self.results, record.task_id, self.encode(stored)))
 
@@ -94,12 +92,10 @@ class ProposalWriter:
             await self.store_parts(split_draft(draft))
 
     async def store_parts(self, parts: Iterable[StoredResult]) -> None:
-        """Write the records of a draft to the log of results, in their order."""
         for part in parts:
             await self._write(Outgoing(self.results, part.proposal.task_id, self.encode(part)))
 
     async def report_delay(self, task: Task, reason: str, *, is_preparing: bool = False) -> None:
-        """Write to the log of a task's job why the task has to wait."""
         merge = task.merge_number
         delayed = TaskDelayed(
             task_id=task.task_id,

@@ -31,7 +31,6 @@ S = TypeVar("S", bound=msgspec.Struct)
 
 
 def redact_payload(payload: ProposalPayload, redact: Redact) -> ProposalPayload:
-    """Return the payload without secrets in its summary, reason and result."""
     if isinstance(payload, Proposed):
         weakened = tuple(_redact_words(finding, redact) for finding in payload.weakened)
         result = _redact_result(payload.result, redact)
@@ -71,7 +70,6 @@ def _redact_problem(problem: Problem, redact: Redact) -> Problem:
 
 
 def _redact_words(words: S, redact: Redact) -> S:
-    """Return a struct without secrets in its free-text fields."""
     held = {name: getattr(words, name) for name in _WORDS if name in words.__struct_fields__}
     clean = {
         name: clean_text(text, redact)

@@ -100,9 +100,7 @@ class Executor(Protocol):
         """
         ...
 
-    async def close(self) -> None:
-        """Release connections and processes."""
-        ...
+    async def close(self) -> None: ...
 
 
 class TaskHandler(Handler):
@@ -360,7 +358,6 @@ async def is_awaited(workspaces: Workspaces, task: Task) -> bool:
 
 
 def merge_of(payload: ProposalPayload) -> MergeTry | None:
-    """Return the try to merge that a record comes from."""
     return payload.merge if isinstance(payload, Proposed | Unmerged) else None
 
 

@@ -90,7 +90,6 @@ class TestDiff:
 
 
 def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
-    """Find each old test of the edited files among their new tests."""
     parsed = [(file, _read(file.path, file.before), _read(file.path, file.after)) for file in files]
     old = [test for _, before, _ in parsed for test in before.tests]
     deleted, kept = _pair(old, [test for _, _, after in parsed for test in after.tests])

@@ -105,7 +105,6 @@ def is_collected(path: str) -> bool:
 
 
 def read_tests(path: str, content: bytes) -> TestFile:
-    """Return the tests of a file, which may have syntax errors."""
     language = _LANGUAGES.get(splitext(path)[1], "")
     if not (belongs_to_tests(path) or is_collected(path)) or (language == "rust" and b"test" not in content):
         return TestFile()

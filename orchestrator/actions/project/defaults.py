@@ -61,7 +61,6 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     @property
     def agents(self) -> tuple[str, ...]:
-        """The roles of the coding agents."""
         return (self.agent,) if isinstance(self.agent, str) else tuple(self.agent)
 
     def overridden(self, **options: object) -> "JobDefaults":
@@ -158,7 +157,6 @@ def _check_services(path: Path, value: object) -> None:
 
 
 def render_defaults(defaults: JobDefaults) -> str:
-    """Return the text of a convoy.toml, with a comment on each key."""
     parts = ['# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n']
     values = msgspec.to_builtins(defaults)
     services = values.pop("services", {})

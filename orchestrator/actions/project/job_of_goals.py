@@ -168,7 +168,6 @@ def check_campaign(goals: Sequence[str], until: str, other_source: str = "") -> 
 
 
 def check_goal_texts(goals: Sequence[str]) -> None:
-    """Refuse a goal that is empty, or is not a text."""
     for goal in goals:
         if not isinstance(goal, str):
             raise BadInput("GOAL", f"a {type(goal).__name__} is not a text", "Pass each goal as an argument")

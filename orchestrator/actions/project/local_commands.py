@@ -9,7 +9,6 @@ from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 
 def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:
-    """Read the files that a new workspace at this ref would begin with."""
     return read_commit(repository, ref, settings.cache, settings.submodule_hosts)
 
 

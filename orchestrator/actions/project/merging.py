@@ -42,7 +42,6 @@ class MergeTarget:
         self._git_directory = Path(source.opened.path)
 
     def check_idle(self) -> None:
-        """Refuse a working tree in which a merge, a rebase or the like is unfinished."""
         for name, operation in _IN_PROGRESS.items():
             if (self._git_directory / name).exists():
                 raise BadInput("repository", f"a {operation} is in progress", "Finish it: see `git status`")

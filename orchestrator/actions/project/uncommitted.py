@@ -30,7 +30,6 @@ def find_root(directory: Path) -> Path:
 
 
 def start_folder(source: Source, folder: PurePath) -> str:
-    """Return a folder as the `directory` of a job. If the commit lacks it, return its nearest parent."""
     tree = source.repo[source.commit].peel(pygit2.Tree)
     paths = (str(ancestor) for ancestor in (folder, *folder.parents) if ancestor.parts)
     return next(

@@ -170,7 +170,6 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
 
 
 async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
-    """Read a workspace that `find_workspace` has returned."""
     workspaces = fleet.workspaces()
     await workspaces.catch_up(workspace)
     view = await workspaces.view(workspace)
@@ -209,7 +208,6 @@ async def plan_fix(
 
 
 def _as_message(text: str) -> str:
-    """Cut a text to the size of one message, and mark the cut."""
     raw, cut = text.replace("\0", "").encode(errors="replace"), "\n[The rest is left out.]"
     if len(raw) <= MAX_MESSAGE_BYTES:
         return raw.decode()

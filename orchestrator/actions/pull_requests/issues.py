@@ -32,7 +32,6 @@ class IssueGoal:
 def read_issue_goals(
     repository: str, numbers: Sequence[int], remote: str, trusted: Sequence[str], cache: Path
 ) -> list[IssueGoal]:
-    """Call `read_issues` on the forge of a local repository's remote."""
     source = open_source(repository, "HEAD", cache)
     url = find_target(source, ref_name(source, "HEAD"), PullRequestSpec(remote=remote)).base_url
     host = require_host(url, os.environ, read_transport(source, follows_user=True).host_name)

@@ -24,7 +24,6 @@ _CONTEXT = (
 
 
 def threads_of(comments: Iterable[ForgeComment]) -> list[list[ForgeComment]]:
-    """Group comments, the oldest of each thread first. A comment outside of a thread is alone."""
     threads: dict[str, list[ForgeComment]] = {}
     for comment in comments:
         threads.setdefault(comment.thread or key_of(comment), []).append(comment)
@@ -50,7 +49,6 @@ def open_requests(thread: Sequence[ForgeComment], answered: Collection[str]) -> 
 
 
 def title_of(comment: ForgeComment) -> str:
-    """Name a comment in one line."""
     if (at := comment.location) is None:
         return f"{'review' if comment.kind is CommentKind.REVIEW else 'comment'} of {comment.author}"
     return f"comment of {comment.author} on {at.path}" + (f":{at.line}" if at.line else "")

@@ -18,7 +18,6 @@ class TrustedUsers:
 
     @classmethod
     async def of(cls, forge: Forge, named: Iterable[str]) -> Self:
-        """Ask the forge whose token it is."""
         return cls(forge, await forge.own_login(), named)
 
     async def doubt_about(self, login: str, *, is_bot: bool = False) -> str:

@@ -207,7 +207,6 @@ class _Audit:
     # Actual records ---------------------------------------------------------------------------------
 
     async def _events(self, number: int, end: int) -> None:
-        """Compare the events of a partition with those that are expected."""
         seen: set[str] = set()
         async for record in self.log.records(TopicPartition(self.topics.events, number), 0, end):
             event = await self.log.value(record, Event)
@@ -225,7 +224,6 @@ class _Audit:
                 self.report.add(Check.DOUBLED, record.key, what)
 
     async def _answers(self, number: int, end: int) -> None:
-        """Compare the outcomes that jobs have received with those that follow from `proposals`."""
         async for record in self.log.records(TopicPartition(self.topics.jobs, number), 0, end):
             fact = await self.log.value(record, JobFact)
             if fact is None or (answer := answer_in(fact)) is None:
@@ -254,7 +252,6 @@ class _Audit:
         return expected
 
     async def _contents(self, workspace: str, changes: Sequence[Change]) -> None:
-        """Check that the content of every file can be read."""
         paths = sorted({file.path for change in changes for file in change.files})
         self.report.files += len(paths)
         for some in batches(paths, CONTENTS_AT_ONCE):
@@ -266,7 +263,6 @@ class _Audit:
                     self.report.add(Check.LOST, where, f"the content of change {file.change} can't be read")
 
     async def _jobs(self, number: int) -> None:
-        """Check that the jobs of a partition have ended with the right status."""
         fields = await self._projection(JobProjector(self.sources.codec, self.topics), number)
 
         async def read(names: Sequence[str]) -> Sequence[bytes | None]:
@@ -288,7 +284,6 @@ class _Audit:
                 self.report.add(Check.JOB, job.job_id, f"{job.status}, and was never closed")
 
     async def _approvals(self, job: JobState) -> None:
-        """Compare each change of a job with the proposal that its reviewers have approved."""
         workspace = job.spec.workspace if job.spec else ""
         for change in self._changes_by_job.pop(job.job_id, ()):
             if needs_approval(job, change) and (landed := await self._proposed(workspace, change.offset)):
@@ -324,7 +319,6 @@ def answer_in(fact: JobFact) -> object | None:
 
 
 def names_in(fields: Mapping[str, bytes]) -> Sequence[str]:
-    """Return the workspaces of a partition of the projection."""
     prefix = head_field("")
     return sorted(name.removeprefix(prefix) for name in fields if name.startswith(prefix))
 
@@ -353,5 +347,4 @@ def check_line(report: Report, workspace: str, changes: Sequence[Change]) -> Non
 
 
 def is_whole(file: SeenFile) -> bool:
-    """Return whether a file's content is present and matches its id."""
     return file.content is not None and file.entry is not None and blob_id(file.content) == file.entry.blob

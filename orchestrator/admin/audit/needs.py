@@ -22,7 +22,6 @@ class Landings:
             self._snapshots.setdefault(change.task_id, change.snapshot)
 
     def add_fact(self, fact: JobFact) -> None:
-        """Record the next fact of the `jobs` log."""
         if (
             isinstance(ended := fact.payload, RoundAnswered)
             and ended.answer.kind is AnswerKind.LANDED

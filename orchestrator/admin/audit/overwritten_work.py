@@ -23,7 +23,6 @@ ReadProposal = Callable[[int], Awaitable[Proposed | None]]
 async def audit_undone(
     report: Report, files: FileReader, workspace: str, changes: Sequence[Change], read: ReadProposal
 ) -> None:
-    """Report each change of a workspace that has undone concurrent work without a notice."""
     for position, change in enumerate(changes):
         if change.began in (UNKNOWN_START, change.snapshot):
             continue

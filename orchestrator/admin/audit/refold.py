@@ -82,7 +82,6 @@ class Refold(Generic[S]):
         self._states.shrink()
 
     async def _load(self, batch: Sequence[Record]) -> None:
-        """Have in memory what these records need."""
         number = self._at.partition
         records: dict[str, list[Record]] = {}
         for record in batch:

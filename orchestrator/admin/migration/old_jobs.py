@@ -68,7 +68,6 @@ class OldJob:
         self._answers = {(answer["task_id"], answer["round"]): answer for answer in answers}
 
     def dead_edits(self) -> Iterator[str]:
-        """Yield the events that the old detector found invalid."""
         return (
             fact["event_id"] for fact in _unbatched(self._all("EventJudged")) if fact["verdict"] == "invalid"
         )

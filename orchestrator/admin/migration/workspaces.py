@@ -95,7 +95,6 @@ class NewWorkspace:
             self._append(self._record(opened, self._imports[0][0].submitted_at))
 
     def _land(self, versions: Sequence[OldVersion]) -> None:
-        """Land what one round of a task did."""
         last, event = versions[-1], versions[-1].event
         by_path = {
             version.event.file_path: version

@@ -96,7 +96,6 @@ async def _open_bus(client: Mapping[str, str], *, embedded: bool) -> AsyncIterat
 
 
 def user_of(client: Mapping[str, str]) -> str:
-    """Return the principal of these settings, as far as they name it."""
     protocol = str(client.get("security.protocol", "plaintext")).lower()
     is_anonymous = protocol == "plaintext" or (protocol == "ssl" and not _CERTIFICATES & client.keys())
     return f"User:{client.get('sasl.username', 'ANONYMOUS' if is_anonymous else 'NAME')}"
@@ -221,6 +220,5 @@ def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:
 
 
 def _abbreviated(names: Sequence[str]) -> str:
-    """Return the first of the names, and how many more there are."""
     more = f" and {len(names) - SHOWN} more" if len(names) > SHOWN else ""
     return ", ".join(names[:SHOWN]) + more

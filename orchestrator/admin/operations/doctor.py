@@ -154,7 +154,6 @@ async def _roles(
 def role_problems(
     roles: Mapping[str, Role], settings: Settings, environment: Mapping[str, str]
 ) -> Mapping[str, BadInput | None]:
-    """Return for each role why it can't run here, or None if it can."""
     credentials = credentials_of(settings, roles, environment)
     redact = redactor_of(settings, roles, environment, settings.redis)
 

@@ -207,13 +207,11 @@ def own_topics(topics: Topics, existing: Sequence[str]) -> Sequence[str]:
 
 
 def own_groups(topics: Topics, existing: Sequence[str]) -> Sequence[str]:
-    """Return the existing consumer groups of this fleet."""
     known = {group for access in access_by_process(topics, {}).values() for group in access.consumes}
     return [name for name in existing if name in known or _is_of_role(name, topics.group("worker."))]
 
 
 def _is_of_role(name: str, start: str) -> bool:
-    """Return whether a name consists of `start` and a role's name."""
     try:
         check_role(name.removeprefix(start))
     except BadInput:

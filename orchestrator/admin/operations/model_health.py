@@ -74,7 +74,6 @@ async def diagnose_models(
 
 
 def diagnose_servers(roles: Sequence[Role]) -> Iterator[Finding]:
-    """Yield which server each role calls, and the prices that a budget would have to assume."""
     presences = {role.name: presence_of(role) for role in roles if _models(role)}
     if presences:
         yield good(
@@ -162,7 +161,6 @@ _CALL_REMEDIES = {
 
 
 def _models(role: Role) -> list[Role]:
-    """Return a variant of the role for each of its providers that is a model."""
     return [variant for _, variant in model_of(role).by_provider() if variant.provider in MODEL_PROVIDERS]
 
 
@@ -205,7 +203,6 @@ def _state(role: Role, breaker: BreakerState | None, line: LineState | None, now
 
 
 def _findings(states: Sequence[tuple[Role, tuple[ModelState, ...]]]) -> list[Finding]:
-    """Return a finding for each set of models, with the roles that ask them."""
     alike: dict[tuple[ModelState, ...], list[str]] = {}
     for role, models in states:
         alike.setdefault(models, []).append(role.name)

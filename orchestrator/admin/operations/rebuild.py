@@ -89,7 +89,6 @@ class _Rebuild(Generic[S]):
         self._refold = Refold(log, consumer, partition, self._shadow)
 
     async def run(self) -> Rebuilt:
-        """Fold the log, compare, switch."""
         await self._shadow.drop(self._number)
         end = (await self._log.ends(self._consumer.topic))[self._number]
         live = await self._live.load(self._number, [LIVE])

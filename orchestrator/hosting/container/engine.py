@@ -87,5 +87,4 @@ def find_engine() -> ContainerEngine:
 
 
 def last_line(result: ProgramResult) -> str:
-    """Return the line of a failed command that names its cause."""
     return result.errors.strip().rpartition("\n")[2] or f"status {result.status}"

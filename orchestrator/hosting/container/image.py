@@ -60,7 +60,6 @@ def _version_of(program: str) -> str:
 
 
 def image_tag(files: Mapping[str, bytes], base: str) -> str:
-    """Return a name that changes with every file and with the base's name."""
     digest = sha256(base.encode())
     for path, content in files.items():
         digest.update(f"\0{path}\0{len(content)}\0".encode() + content)

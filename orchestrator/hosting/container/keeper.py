@@ -11,7 +11,6 @@ _POLL_SECONDS = 2
 
 
 def is_in_use() -> bool:
-    """Whether a command or a fleet runs."""
     for pid in set(psutil.pids()) - {os.getpid(), os.getppid()}:
         with suppress(psutil.NoSuchProcess):
             if psutil.Process(pid).status() != psutil.STATUS_ZOMBIE:

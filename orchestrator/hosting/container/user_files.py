@@ -58,7 +58,6 @@ class UserFiles:
 
 
 def find_user_files(settings: Settings, environment: Mapping[str, str], git: Mapping[str, str]) -> UserFiles:
-    """Return the files that the settings, the variables and git's configuration lead to."""
     files = UserFiles()
     for target, source in _settings_files(environment, git):
         if target not in files.sources and os.path.exists(source):
@@ -131,5 +130,4 @@ def _linked_files(folder: Path, target: Path) -> dict[Path, Path]:
 
 
 def _destination(link: Path, place: Path) -> Path:
-    """Return the path to which a symlink leads when it is at this place."""
     return Path(os.path.normpath(place.parent / link.readlink()))

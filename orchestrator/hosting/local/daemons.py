@@ -81,7 +81,6 @@ class _Note(msgspec.Struct, frozen=True):
 
 
 def note_beside(log: Path) -> Path:
-    """Return the file that identifies the process which writes this log."""
     return log.with_suffix(".pid")
 
 
@@ -162,7 +161,6 @@ def _has_ended(process: psutil.Process) -> bool:
 
 
 def describe_exit(status: int, last_words: Callable[[], str]) -> str:
-    """Describe how a process ended, by its exit status and what it logged."""
     if status == -signal.SIGKILL:  # it could not log why
         return "ended with SIGKILL: somebody killed it, or the machine has run out of memory"
     named = f"exit code {status}" if status >= 0 else signal.Signals(-status).name
@@ -192,7 +190,6 @@ class Daemon:
 
     @property
     def pid(self) -> int | None:
-        """The process id, while it runs."""
         process = self._process
         return process.pid if process is not None and process.poll() is None else None
 
@@ -280,7 +277,6 @@ class Daemon:
         return True
 
     def kill(self) -> None:
-        """SIGKILL to it and all that it started, and wait for its end."""
         self._signal(signal.SIGKILL)
         if self._process is not None:
             self._process.wait()

@@ -95,7 +95,6 @@ def locked_data(data: Path) -> Iterator[None]:
 
 
 def is_up(data: Path) -> bool:
-    """Return whether a fleet runs in this directory, or is starting or stopping."""
     return is_locked(data / UP_LOCK)
 
 

@@ -63,7 +63,6 @@ class CacheNeeds:
 
 
 def parts_of(data: Path, cache: Path) -> list[StoredPart]:
-    """List all that takes room."""
     return [
         StoredPart("history of jobs", tuple(data / name for name in HISTORY)),
         StoredPart("logs of processes", (data / LOGS,)),
@@ -111,7 +110,6 @@ def clean_cache(cache: Path, needs: CacheNeeds) -> None:
 
 
 def cached_entries(cache: Path) -> Sequence[Path]:
-    """List the folders in the cache that hold contents of repositories."""
     named = [path for folder in _ENTRY_NAMES for path in _entries(cache, folder)]
     return named + scratch_directories(cache / folder for folder in CACHES)
 

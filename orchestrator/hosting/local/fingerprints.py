@@ -79,7 +79,6 @@ def _account_part(name: str) -> str:
 
 
 def differences(first: Fingerprint, second: Fingerprint) -> frozenset[str]:
-    """Return the names of the parts that differ, or that only one fingerprint has."""
     return frozenset(name for name, _ in first.items() ^ second.items())
 
 

@@ -77,7 +77,6 @@ class _WrongContent(Exception):
 
 
 def fetch_all(jars: Sequence[Jar], directory: Path) -> None:
-    """Put these jars into a directory, and show the progress."""
     repositories = find_repositories(os.environ)
     console = Console(stderr=True, highlight=False, markup=False, quiet=not SHOWS_DOWNLOADS.get())
     total = sum(jar.size for jar in jars)

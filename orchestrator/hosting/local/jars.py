@@ -16,7 +16,6 @@ KAFKA_LOCK = Path(__file__).with_name("kafka.lock")
 
 
 def read_lock(lock: Path) -> list[Jar]:
-    """Read lines of package URL, size and SHA-256."""
     jars = []
     for line in lock.read_text().splitlines():
         if not line.startswith("#"):

@@ -194,14 +194,12 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
 
 
 def jobs_of_roles(jobs: Iterable[JobState], roles: Collection[str]) -> Iterator[JobState]:
-    """Yield the open jobs that need a worker of one of these roles."""
     for job in jobs:
         if not job.ended and job.spec is not None and any(role in roles for role in roles_asked(job.spec)):
             yield job
 
 
 def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterator[str]:
-    """Yield a message for each unfinished job that workers of the `starting` roles will resume."""
     for job in jobs_of_roles(jobs, starting):
         if job.ends_as is None:
             yield (

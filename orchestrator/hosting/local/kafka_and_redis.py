@@ -104,7 +104,6 @@ rootLogger.appenderRef.out.ref = out
 
 
 def kafka_answers(client: Mapping[str, str], seconds: float = 1.0) -> bool:
-    """Whether the broker of these client settings (`bootstrap.servers`, …) lists its topics."""
     try:
         AdminClient({**client, "log_level": 2}).list_topics(timeout=seconds)
     except KafkaException:
@@ -122,7 +121,6 @@ def _request_producer_id(bootstrap: str) -> None:
 
 
 def redis_answers(url: str, seconds: float = 1.0) -> bool:
-    """Whether the Redis of this URL answers a PING."""
     try:
         with redis.Redis.from_url(url, socket_connect_timeout=seconds, socket_timeout=seconds) as client:
             return bool(client.ping())
@@ -246,7 +244,6 @@ class LocalKafka:
             threading.Thread(target=_request_producer_id, args=(self.bootstrap,)).start()
 
     def answers(self, seconds: float = 1.0) -> bool:
-        """Whether it lists its topics in time."""
         client = {**self._client, "bootstrap.servers": self.bootstrap}
         return _listens(self.port) and kafka_answers(client, seconds)
 
@@ -269,7 +266,6 @@ class LocalKafka:
             partial.replace(self._archive)
 
     def kill(self) -> None:
-        """SIGKILL, as a crash would."""
         self._daemon.kill()
 
     def _archive_option(self) -> str:
@@ -396,7 +392,6 @@ class LocalRedis:
             self.start(seconds)
 
     def answers(self, seconds: float = 1.0) -> bool:
-        """Whether it answers a PING in time."""
         return redis_answers(self.url, seconds)
 
     def describe_end(self) -> str:
@@ -428,7 +423,6 @@ class LocalRedis:
         self._daemon.stop()
 
     def kill(self) -> None:
-        """SIGKILL, as a crash would."""
         self._daemon.kill()
 
 

@@ -66,7 +66,6 @@ def fleet_services(
 
 
 def local_service(data: Path, name: str, arguments: Sequence[str], stage: int, number: int) -> Service:
-    """One process of the fleet in this directory, which runs `convoy` with these arguments."""
     instance = f"{socket.gethostname()}-{hashlib.sha256(str(data).encode()).hexdigest()[:6]}-{number}"
     log = data / "logs" / f"{name}-{number}.log"
     return Service(f"{name}-{number}", partial(_command, tuple(arguments), instance), log, stage)
@@ -97,7 +96,6 @@ def child_environment(
 
 
 def service_paths(settings: Settings) -> ServicePaths:
-    """Return the directories and files of this fleet's broker and Redis."""
     compose = COMPOSE if COMPOSE.is_file() else None
     return ServicePaths(settings.data.resolve(), settings.cache.resolve(), compose)
 
@@ -174,7 +172,6 @@ async def is_projected(fleet: Fleet) -> bool:
 
 
 def settings_at(settings: Settings, connection: Connection) -> Settings:
-    """Return the settings, with broker and Redis where they really are."""
     return settings.model_copy(
         update={
             "kafka": connection.kafka,

@@ -92,7 +92,6 @@ class OutageNotes:
         self._shown: dict[str, str] = {}
 
     def update(self) -> None:
-        """Print what has changed since the last call."""
         full = find_full_disk(self._folders)
         self._show(_DISK, f"Warning: {full.reason}. {full.remedy}" if full else "", "The disk has room again")
         for name, cause in read_outages(self._data).items():
@@ -124,7 +123,6 @@ class OutageNotes:
 
 
 def printing_outages(settings: Settings, on_note: Callable[[str], None]) -> AbstractContextManager[None]:
-    """Print the outages of a local fleet while the context is open."""
     if not uses_local_fleet(settings):
         return nullcontext()
     return OutageNotes(settings.data, settings.written_folders, on_note).printing()

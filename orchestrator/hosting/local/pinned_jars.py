@@ -28,7 +28,6 @@ class Jar:
 
 
 def read_intact(jar: Jar, path: Path) -> bytes | None:
-    """Return the content of a file if it is this jar."""
     with suppress(OSError):
         if jar.matches(content := path.read_bytes()):
             return content

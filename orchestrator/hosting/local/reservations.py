@@ -69,12 +69,10 @@ class FleetRequest(msgspec.Struct, frozen=True):
 
     @property
     def variables(self) -> dict[str, str]:
-        """The environment as text."""
         return {os.fsdecode(key): os.fsdecode(value) for key, value in self.environment.items()}
 
     @property
     def has_roles(self) -> bool:
-        """Whether it asks for workers with agents."""
         return not set(self.components) <= {*FOLDS, *SERVICE_ROLES}
 
 
@@ -106,7 +104,6 @@ def socket_address(data: Path) -> Iterator[str]:
 
 
 def has_fleet(settings: Settings) -> bool:
-    """Whether the settings name a fleet, or one runs in this directory."""
     try:
         find_connection(settings)
     except Unavailable:
@@ -115,7 +112,6 @@ def has_fleet(settings: Settings) -> bool:
 
 
 def is_on_demand(settings: Settings) -> bool:
-    """Whether the fleet of these settings is one that a command has started."""
     return not (settings.kafka and settings.redis) and is_locked(settings.data / LOCK)
 
 
@@ -261,7 +257,6 @@ class _Wait:
         self._outages = OutageNotes(data, (data.absolute(),), on_note)
 
     def pause(self, connection: socket.socket | None = None) -> None:
-        """Wait a moment, or until the connection has something to read."""
         waiting = select.poll()
         if connection is not None:
             waiting.register(connection, select.POLLIN)

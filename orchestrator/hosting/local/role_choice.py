@@ -44,7 +44,6 @@ async def choose_roles(
 
 
 def _find_error(role: Role, credentials: Credentials) -> BadInput | None:
-    """Return why a role can't run here; None if it can."""
     try:
         check_role(role, credentials)
     except BadInput as error:

@@ -26,9 +26,7 @@ class Restartable(Protocol):
         """Return how it ended, and why; empty while it runs."""
         ...
 
-    def answers(self, seconds: float) -> bool:
-        """Whether it answers a client in time."""
-        ...
+    def answers(self, seconds: float) -> bool: ...
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:
         """End it if it runs, start it again, and wait until it answers or `is_given_up()`.

@@ -155,7 +155,6 @@ class Supervisor:
                 await task
 
     async def _keep(self, child: Child, environment: Mapping[str, str]) -> None:
-        """Start the child, and start it again whenever it ends, until it is draining."""
         while not child.draining.is_set():
             began = time.monotonic()
             status = await self._run_once(child, environment)
@@ -176,7 +175,6 @@ class Supervisor:
         self._set_state(child, State.STOPPED)
 
     async def _run_once(self, child: Child, environment: Mapping[str, str]) -> int:
-        """Run one process to its end, and return its exit status."""
         service = child.service
         service.log.parent.mkdir(parents=True, exist_ok=True)
         [child.port] = free_ports(1)
@@ -212,7 +210,6 @@ class Supervisor:
             await self._drain([child for child in children if child.service.stage == stage], skip_grace)
 
     async def _drain(self, children: Collection[Child], skip_grace: asyncio.Event) -> None:
-        """SIGTERM to all of a stage, SIGKILL to those that take too long."""
         for child in children:
             if child.state is not State.STOPPED:
                 self._set_state(child, State.DRAINING)
@@ -280,7 +277,6 @@ class Supervisor:
 
 
 def _last_line(log: Path) -> str:
-    """Return the last line of a log that is not empty."""
     with log.open("rb") as file:
         file.seek(max(0, log.stat().st_size - _LOG_TAIL_BYTES))
         lines = file.read().decode(errors="replace").split("\n")

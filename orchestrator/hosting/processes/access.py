@@ -39,7 +39,6 @@ class Access:
 
     @property
     def topics(self) -> tuple[str, ...]:
-        """Every topic that it uses, once each."""
         return tuple(dict.fromkeys((*self.consumes.values(), *self.reads, *self.writes)))
 
 

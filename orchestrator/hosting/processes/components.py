@@ -80,13 +80,11 @@ class Component:
     """Makes what it runs. Raises BadInput if its role can't be done as it is declared."""
 
     def problems(self) -> tuple[str, ...]:
-        """Return why it is not healthy; empty if it is."""
         by_engine = {name: health.problems() for name, health in self.healths.items()}
         return tuple(f"{name}: {problem}" for name, problems in by_engine.items() for problem in problems)
 
     @property
     def is_hanging(self) -> bool:
-        """Whether one of its engines has stopped turning."""
         return any(health.is_hanging for health in self.healths.values())
 
 
@@ -141,7 +139,6 @@ class ComponentMaker:
         return Component(kind, FOLDS[kind], healths, start)
 
     async def listen(self, stop: asyncio.Event) -> None:
-        """Notify the workers of this process of changes, until `stop` is set."""
         await _run_until_stopped(partial(self._fleet.change_feed().listen, self._waiters), stop)
 
     def _fold(self, consumer: FoldConsumer[Any], name: str, health: Health) -> Engine:
@@ -156,7 +153,6 @@ class ComponentMaker:
         return partial(_restarting, name, make, health, self._fleet.redact)
 
     def _observer(self, name: str) -> Observer[Any] | None:
-        """Return the observer of the fold of this name, if it has one."""
         if name == WORKSPACES:
             return ChangePublisher(self._fleet.change_feed().publish)
         if name == Detector.name:
@@ -233,7 +229,6 @@ class ComponentMaker:
         return partial(_restarting, role, make, health, fleet.redact)
 
     def _context(self, name: str, group: str, health: Health) -> EngineContext:
-        """Return the surroundings of an engine whose metrics have this name."""
         fleet = self._fleet
         return EngineContext(
             bus=fleet.bus,
@@ -300,7 +295,6 @@ async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:
 
 
 async def _run_until_stopped(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
-    """Run endless work until `stop` is set."""
     running, stopped = asyncio.ensure_future(work()), asyncio.ensure_future(stop.wait())
     both: set[asyncio.Future[Any]] = {running, stopped}
     try:

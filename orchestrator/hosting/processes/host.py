@@ -95,7 +95,6 @@ class Host:
             keeper.result()
 
     async def _keep(self, hosted: _Hosted) -> None:
-        """Run a component, and restart it whenever it fails, until it is draining."""
         name = hosted.component.name
         COMPONENT.set(name)
         failures = 0
@@ -118,7 +117,6 @@ class Host:
                 await sleep_unless(hosted.draining, pause)
 
     async def _run_once(self, hosted: _Hosted) -> None:
-        """Run a component from its start to its end."""
         engine, hosted.engine = hosted.engine or await hosted.component.start(), None
         hosted.stop = asyncio.Event()
         if hosted.draining.is_set():

@@ -95,5 +95,4 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:
-        """Requests are worth a line for debugging only."""
         logger.debug(format, *args)

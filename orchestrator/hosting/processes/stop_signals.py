@@ -27,7 +27,6 @@ class _Terminated(SystemExit):
 
 
 def on_signals(call: Callable[[], object], *numbers: signal.Signals) -> AbstractContextManager[None]:
-    """Handle all of these signals by the same call. See `handling_signals`."""
     return handling_signals(dict.fromkeys(numbers, call))
 
 

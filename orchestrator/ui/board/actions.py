@@ -47,7 +47,6 @@ Action = Callable[[Visit, Form], Awaitable[ActionResult]]
 
 
 async def start_job(visit: Visit, form: Form) -> ActionResult:
-    """Start a job of goals, as `convoy run GOAL…` does."""
     spec = await asyncio.to_thread(job_of_form, form, visit.fleet)
     visit.options.check_job(spec)
     # The form holds a random field, so only a repetition has the same key.
@@ -56,7 +55,6 @@ async def start_job(visit: Visit, form: Form) -> ActionResult:
 
 
 async def cancel_job(visit: Visit, form: Form) -> ActionResult:
-    """Cancel a job, as `convoy cancel` does."""
     job = await visit.job()
     if job.ended:
         return ActionResult(f"The job has ended already: {job.status}.", job_url(job.job_id))
@@ -65,7 +63,6 @@ async def cancel_job(visit: Visit, form: Form) -> ActionResult:
 
 
 async def retry_job(visit: Visit, form: Form) -> ActionResult:
-    """Continue the unfinished tasks of a job, as `convoy retry` does."""
     job = await visit.job()
     if (latest := latest_retry(job, await visit.jobs())).job_id != job.job_id:
         return ActionResult("This job continues it already.", job_url(latest.job_id), leaves_page=True)
@@ -75,7 +72,6 @@ async def retry_job(visit: Visit, form: Form) -> ActionResult:
 
 
 async def give_rule(visit: Visit, form: Form) -> ActionResult:
-    """Give a rule to all agents of a job, as `convoy tell JOB` does."""
     job, text = await visit.job(), form.text("text")
     if all(rule.text != text for rule in job.rules):
         await visit.control.steer(partial(Steering.tell, wanted=job.job_id, text=text))
@@ -83,14 +79,12 @@ async def give_rule(visit: Visit, form: Form) -> ActionResult:
 
 
 async def accept_pilot(visit: Visit, form: Form) -> ActionResult:
-    """Let a campaign go on after its pilot, as `convoy approve JOB` does."""
     job = await visit.job()
     await approve_pilot(visit.fleet, job.job_id)
     return ActionResult("Approved. The campaign goes on.", job_url(job.job_id))
 
 
 async def apply_job(visit: Visit, form: Form) -> ActionResult:
-    """Merge a job's result into the current branch of its repository, as `convoy apply` does."""
     job, fleet = await visit.job(), visit.fleet
     remedy = f"Run `convoy apply {job.job_id[:SHORT_ID]}` in your clone"
     if not visit.options.is_personal:
@@ -105,7 +99,6 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
 
 
 async def open_pull_request(visit: Visit, form: Form) -> ActionResult:
-    """Push a job's branch and open or update its pull request, as `convoy publish --pr` does."""
     job = (await read_job_changes(visit.fleet, await visit.job())).latest
     wanted = job.spec.pull_request if job.spec else None
     published = await publish_work_of(visit.fleet, job, wanted or PullRequestSpec())
@@ -113,7 +106,6 @@ async def open_pull_request(visit: Visit, form: Form) -> ActionResult:
 
 
 async def undo_job(visit: Visit, form: Form) -> ActionResult:
-    """Take a job's changes back, as `convoy undo` does."""
     job = await visit.job()
     undone = await visit.control.steering(visit.fleet).undo(job.job_id)
     return _published(f"Change {undone.change}: {undone.summary}.\n", undone.published, job.job_id)
@@ -125,7 +117,6 @@ def _published(before: str, published: str, job_id: str) -> ActionResult:
 
 
 async def send_message(visit: Visit, form: Form) -> ActionResult:
-    """Send a message, an answer or a comment on a line, as `convoy tell` and `convoy answer` do."""
     _, shown = await visit.task()
     text, seen, question = form.text("text"), form.number("seen"), form.number("question")
     if form.has("path"):
@@ -152,7 +143,6 @@ def _about_line(text: str, path: str, number: int, line: str) -> str:
 
 
 async def stop_task(visit: Visit, form: Form) -> ActionResult:
-    """Stop the agent of one task, as `convoy cancel TASK` does."""
     _, state = await visit.task()
     stopped = await visit.control.steering(visit.fleet).cancel(state.task.task_id)
     assert isinstance(stopped, Stopped), "a task was named"
@@ -161,7 +151,6 @@ async def stop_task(visit: Visit, form: Form) -> ActionResult:
 
 
 async def continue_task(visit: Visit, form: Form) -> ActionResult:
-    """Continue a stopped or failed task, as `convoy retry TASK` does."""
     _, state = await visit.task()
     task = state.task
     if (later := continuations(await visit.jobs()).get(task.task_id)) is not None:
@@ -172,7 +161,6 @@ async def continue_task(visit: Visit, form: Form) -> ActionResult:
 
 
 async def vote(visit: Visit, form: Form) -> ActionResult:
-    """Decide a split vote, as `convoy approve` and `convoy reject` do."""
     job, state = await visit.task()
     approved = form.choice("vote", ("approve", "reject")) == "approve"
     if not state.status.is_open:
@@ -182,7 +170,6 @@ async def vote(visit: Visit, form: Form) -> ActionResult:
 
 
 async def rescue_draft(visit: Visit, form: Form) -> ActionResult:
-    """Propose the edits of a failed or cancelled task, as `convoy task rescue` does."""
     _, state = await visit.task()
     done, workspace = await rescue(visit.fleet, state), state.task.workspace
     if done.answer.kind is AnswerKind.SENT_BACK and not done.answer.check_output:
@@ -193,7 +180,6 @@ async def rescue_draft(visit: Visit, form: Form) -> ActionResult:
 
 
 async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
-    """Resolve a conflict, as `convoy conflicts resolve` does."""
     opened, fleet = await find_conflict(visit), visit.fleet
     if form.text("version") != version_of(opened):
         reason = "its files have changed since the page was loaded"
@@ -219,7 +205,6 @@ def _landed(what: str, workspace: str, answer: Answer, published: str) -> Action
 
 
 async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
-    """Retry or tell. `message` is shown if the work goes on in its own job."""
 
     async def checked(steering: Steering) -> Continuation:
         continuation = await steer(steering)

@@ -19,7 +19,6 @@ class TimeAxis:
         return round(100 * min(1, max(0, share)), 2)
 
     def ticks(self) -> list[tuple[float, str]]:
-        """Return the positions and labels of a few round times."""
         seconds = (self.end - self.start) / 1000
         step = next(
             (candidate for candidate in _TICK_SECONDS if seconds <= candidate * _MAX_TICKS),

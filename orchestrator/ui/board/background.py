@@ -14,7 +14,6 @@ STOP_SECONDS = 15.0
 
 @contextmanager
 def in_background(options: BoardOptions) -> Iterator[None]:
-    """Serve a board until the block ends."""
     ours, theirs = socket.socketpair()
     thread = threading.Thread(target=_serve_on_demand, args=(options, theirs), name="board", daemon=True)
     thread.start()

@@ -84,7 +84,6 @@ def split_diff(diff: str) -> list[FileDiff]:
 
 
 def file_diff(path: str, hunks: str, note: str = "") -> FileDiff:
-    """Count the lines of a file's hunks."""
     return FileDiff(path, note, hunks, hunks.count("\n"), hunks.count("\n+"), hunks.count("\n-"))
 
 

@@ -18,7 +18,6 @@ def displayed(text: str, redact: Redact) -> str:
 
 
 def spelled_out(text: str) -> str:
-    """Return a text with escapes in place of its invisible characters."""
     return _INVISIBLE.sub(lambda match: ascii(match[0])[1:-1], text)
 
 

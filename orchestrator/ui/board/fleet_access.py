@@ -74,7 +74,6 @@ class FleetSession:
 
     @property
     def broker_error(self) -> ConvoyError | None:
-        """Why the broker can't be used now; None if it can."""
         if self._asked_at is not None and time.monotonic() - self._asked_at > SILENT_SECONDS:
             return self._broker_error or Unavailable("Kafka", "it does not answer", "Check that it runs")
         return self._broker_error
@@ -89,7 +88,6 @@ class FleetSession:
             raise self._broker_error.with_traceback(None)
 
     async def jobs(self, offsets: ProjectionOffsets) -> Sequence[JobState]:
-        """Return all jobs, the latest first."""
         return await self.cached("jobs", offsets.jobs, self.fleet.jobs().jobs)
 
     async def cached(self, name: Hashable, version: Hashable, read: Callable[[], Awaitable[T]]) -> T:

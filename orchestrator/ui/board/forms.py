@@ -19,7 +19,6 @@ class Form:
     fields: Mapping[str, Sequence[str]]
 
     def has(self, name: str) -> bool:
-        """Return whether a field was sent, as a checked box is."""
         return name in self.fields
 
     def text(self, name: str) -> str:
@@ -44,7 +43,6 @@ class Form:
         raise BadInput(name, f"{text!r} is not an amount of dollars", "Give a number; 0 means no limit")
 
     def choice(self, name: str, choices: Sequence[str]) -> str:
-        """Return the value of a field that must be one of `choices`."""
         if (text := self.text(name)) not in choices:
             raise BadInput(name, f"it can't be {text!r}", f"Give one of: {', '.join(choices)}")
         return text

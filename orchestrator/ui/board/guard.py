@@ -50,7 +50,6 @@ class Guard:
         return hmac.compare_digest(_digest(text), _digest(self.options.token))
 
     def is_signed_in(self, request: web.Request) -> bool:
-        """Return whether a request has the token, or the cookie that replaces it."""
         cookie = request.cookies.get(self._cookie_name, "")
         has_cookie = hmac.compare_digest(_digest(cookie), _digest(_digest(self.options.token)))
         return has_cookie or self._has_bearer(request)

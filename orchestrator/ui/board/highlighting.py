@@ -46,7 +46,6 @@ Ranges = Sequence[range]
 
 @lru_cache(1_024)
 def language_of(path: str) -> str:
-    """Return Pygments' name of a file's language; empty if it is unknown."""
     lexer = find_lexer_class_for_filename(PurePosixPath(path).name)
     return lexer.aliases[0] if lexer is not None and lexer.aliases else ""
 

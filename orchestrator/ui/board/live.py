@@ -38,7 +38,6 @@ class Rendered:
 
 
 def describe(error: ConvoyError) -> str:
-    """Return an error as sentences."""
     text = str(error)
     return f"{text[:1].upper()}{text[1:].rstrip('.')}." if isinstance(error, Unavailable) else f"{text}."
 
@@ -63,7 +62,6 @@ class LivePage:
         """The earliest and the latest time of the next rendering, and the time of the last write."""
 
     async def stream(self, stop: asyncio.Event) -> web.StreamResponse:
-        """Send updates until the browser leaves or the board stops."""
         await self._response.prepare(self._request)
         updating: asyncio.Task[None] | None = None
         try:

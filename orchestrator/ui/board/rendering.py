@@ -126,11 +126,9 @@ class Renderer:
         return Markup('<div class="prose">{}</div>').format(html)
 
     def content(self, view: PageView) -> str:
-        """Render the part of a page that changes."""
         return self._templates.get_template(view.template).render(view.values, now=now_ms())
 
     def title(self, view: PageView) -> str:
-        """Return the title of a page, as plain text."""
         return f"{text.displayed(view.title, self.redact)[:100]} · codeconvoy"
 
     def page(self, view: PageView, *, problem: str = "", is_live: bool = True) -> str:

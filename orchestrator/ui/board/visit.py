@@ -63,7 +63,6 @@ class Visit:
         return int(text)
 
     async def jobs(self) -> Sequence[JobState]:
-        """Return all jobs, the latest first."""
         return await self.session.jobs(self.offsets)
 
     async def job(self) -> JobState:
@@ -105,7 +104,6 @@ class Paged:
 
     @property
     def first(self) -> int:
-        """The index of the page's first item."""
         return (self.number - 1) * self.size
 
     @property

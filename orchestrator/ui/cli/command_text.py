@@ -14,7 +14,6 @@ def readable(output: str) -> str:
 
 
 def printed_log() -> CommandLog:
-    """Return a log that is printed to stderr while it is written."""
     decoder = codecs.getincrementaldecoder("utf-8")("replace")
 
     def echo(chunk: bytes) -> None:

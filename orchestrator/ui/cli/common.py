@@ -71,7 +71,6 @@ def _above_screen(stream: object) -> _AboveScreen | None:
 
 
 def stdout() -> Console:
-    """Return the console for results. It wraps lines only on a terminal."""
     console = Console(file=_above_screen(sys.stdout), highlight=False, markup=False, emoji=False)
     if not console.is_terminal:
         console.width = 10_000
@@ -79,18 +78,15 @@ def stdout() -> Console:
 
 
 def stderr() -> Console:
-    """Return the console for notes and errors."""
     file = _above_screen(sys.stderr)
     return Console(file=file, stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
 
 
 def is_interactive() -> bool:
-    """Return whether stdin, stdout and stderr are all a terminal."""
     return all(map(os.isatty, (0, 1, 2)))
 
 
 def print_note(text: str) -> None:
-    """Print to stderr what a command is doing or waiting for."""
     stderr().print(plain(text))
 
 
@@ -150,7 +146,6 @@ def is_attended() -> bool:
 
 
 def terminal_control() -> "JobControl":
-    """Return the client's control of jobs, as a command uses it."""
     from codeconvoy.orchestrator.client.control import JobControl  # `convoy jobs` must be quick
 
     return JobControl(load_settings(), print_note, lingers=is_attended(), is_watched=is_interactive())
@@ -220,10 +215,8 @@ async def _check_partitions(fleet: Fleet) -> None:
 
 
 def first_line(text: str) -> str:
-    """Return a text up to its first line break."""
     return text.partition("\n")[0]
 
 
 def when(milliseconds: int) -> str:
-    """Format a time in UTC."""
     return datetime.fromtimestamp(milliseconds / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

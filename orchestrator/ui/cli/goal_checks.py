@@ -85,5 +85,4 @@ def check_goals(goals: Sequence[str]) -> None:
 
 
 def is_job_file(argument: str) -> bool:
-    """Return whether an argument is the path of a YAML file."""
     return argument.endswith(_YAML) and os.path.exists(argument)

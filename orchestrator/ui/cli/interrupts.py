@@ -62,7 +62,6 @@ async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: I
 
 
 async def cancel_and_wait(fleet: Fleet, job_id: str) -> bool:
-    """Cancel a job. Returns whether it has ended in time."""
     return await terminal_control().steering(fleet).interrupt(job_id)
 
 

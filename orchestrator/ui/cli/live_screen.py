@@ -54,7 +54,6 @@ def live_screen(console: Console) -> Iterator[LiveScreen]:
 
 
 def _lines_for(console: Console, view: JobView, goals: Sequence[GoalView]) -> list[Text]:
-    """Return the screen of a job in the size and the encoding of a terminal."""
     lines = screen(view, goals, now_ms(), console.width, max(1, console.height - 1))
     for line in lines if console.options.ascii_only else ():
         # Each character is replaced by one, so the styles stay in place and no line grows.

@@ -103,7 +103,6 @@ class Notifier:
             self._running += (asyncio.create_task(self._send(notification, job)) for notification in unsent)
 
     async def finish(self) -> None:
-        """Wait for the commands that have not ended."""
         await asyncio.gather(*self._running)
 
     async def _send(self, notification: Notification, job: JobState) -> None:
@@ -159,7 +158,6 @@ async def run_command(command: str, payload: bytes, environment: Mapping[str, st
 async def follow_detached(
     fleet: Fleet, job_id: str, environment: Mapping[str, str], stop: asyncio.Event
 ) -> None:
-    """Notify of the events of one job, until it ends or `stop` is set."""
     notifier, missing = Notifier(fleet, environment), 0
     while missing < MISSING_POLLS:
         is_last = stop.is_set()
@@ -176,7 +174,6 @@ async def follow_detached(
 
 
 async def follow_all(fleet: Fleet, since: int, stop: asyncio.Event) -> None:
-    """Notify of the events of all jobs from this time on, until `stop` is set."""
     notifier = Notifier(fleet, os.environ)
     while os.environ.get(VARIABLE) and not stop.is_set():
         await sleep_unless(stop, FLEET_POLL_SECONDS)

@@ -30,5 +30,4 @@ FATES = {
 
 
 def open_job_lines(jobs: Iterable[JobState]) -> list[str]:
-    """Return a message for each job that a stopping fleet leaves open."""
     return [Interrupted.UNFINISHED.format(job=job.job_id) for job in jobs if not job.ended]

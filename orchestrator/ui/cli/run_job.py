@@ -61,7 +61,6 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
 
 
 def run_continuation(continuation: Continuation, output: Output, *, is_verbose: bool) -> None:
-    """Watch the job in which some work goes on, as `run_spec` does."""
     spec, job_id = continuation.next_job
     if not job_id:
         budget = f", with a budget of {dollars(spec.budget.usd)}" if spec.budget.usd else ""
@@ -73,7 +72,6 @@ def run_continuation(continuation: Continuation, output: Output, *, is_verbose: 
 
 
 def submit_detached(spec: JobSpec, output: Output) -> None:
-    """Submit a job to a fleet that runs until its end, and print its id."""
     control = terminal_control()
     with control.attend(spec) as job:
         job_id, workspace = control.detach(job)

@@ -58,7 +58,6 @@ def run_standing_fleet(
     live: bool,
     supervised: bool,
 ) -> None:
-    """Run a fleet until it gets a stop signal. The arguments are the options of `convoy up`."""
     known = roles_of(settings)
     credentials = credentials_of(settings, known, os.environ)
     started, left, unchecked = asyncio.run(choose_roles(known, credentials, roles))
@@ -106,7 +105,6 @@ def _print_start(
 async def _show(
     local: LocalFleet, printer: "_StatePrinter", roles: Sequence[str], *, supervised: bool, is_mock: bool
 ) -> None:
-    """Show the fleet and notify of its jobs, until it has drained."""
     if supervised:
         call_at_end_of_input(asyncio.get_running_loop(), local.stop)
     console, began = printer.console, now_ms()
@@ -135,7 +133,6 @@ async def _report_resumed(fleet: Fleet, roles: Sequence[str], began: int, consol
 
 
 async def _report_open(fleet: Fleet, console: Console) -> None:
-    """Print how to continue the jobs that the fleet leaves open."""
     with suppress(Unavailable, RedisError, OSError):  # Redis or the terminal may be gone
         async with asyncio.timeout(_LIST_SECONDS):
             jobs = await fleet.jobs().jobs()
@@ -162,7 +159,6 @@ class _StatePrinter:
         self._report_if_up()
 
     def topics_are_ready(self) -> None:
-        """Note that the broker serves all partitions."""
         self._has_topics = True
         self._report_if_up()
 

@@ -11,12 +11,10 @@ from codeconvoy.orchestrator.ui.cli.common import print_note, stderr
 
 
 def starting_point(cache: Path, ref: str = "HEAD", *, include_uncommitted: bool) -> StartingPoint:
-    """Call `find_start`, and print its warnings."""
     return find_start(Path.cwd(), cache, ref, print_note, include_uncommitted=include_uncommitted)
 
 
 def project_defaults() -> tuple[Path | None, JobDefaults]:
-    """Return the nearest convoy.toml with its defaults, and print which file that is."""
     here = Path.cwd()
     path, defaults = find_defaults(here, find_root(here))
     if path is not None:

@@ -52,7 +52,6 @@ Show = Callable[[JobView | None, JobView], None]
 
 
 def exit_with(job: JobState) -> None:
-    """Exit with 1 unless a job has succeeded."""
     if job.status is not JobStatus.SUCCEEDED:
         raise typer.Exit(1)
 
@@ -196,7 +195,6 @@ async def _poll(
 
 
 def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> None:
-    """Show a job until it has ended. Exit with 1 unless it succeeds."""
     was_down = not terminal_control().is_working
 
     async def work(fleet: Fleet) -> JobState:

@@ -140,7 +140,6 @@ async def _run(
 
 
 def _sandbox_problem() -> Unavailable | None:
-    """Return why agents' tests can't run on this machine."""
     try:
         bubblewrap()
     except Unavailable as problem:
@@ -165,7 +164,6 @@ def _show_lacks(console: Console, lines: Sequence[str]) -> None:
 
 
 def _report_exit(console: Console, child: Child) -> None:
-    """Report a process that has exited unexpectedly."""
     if child.state in (State.WAITING, State.CRASH_LOOP):
         console.print(f"{child.service.name}: {child.state}, {plain(child.last_exit)}", soft_wrap=True)
 
@@ -230,7 +228,6 @@ async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
 
 
 def _missing(job: JobState, audited: Report) -> Iterator[str]:
-    """Yield the expected results that the demo did not produce."""
     if job.spec is None or job.published is None or job.status is not JobStatus.SUCCEEDED:
         yield f"the job ended as {job.status}: {job.reason}"
     if not audited.clean:
@@ -252,7 +249,6 @@ def _missing(job: JobState, audited: Report) -> Iterator[str]:
 
 
 def main() -> None:
-    """Run the demo. Errors that are expected become a message and an exit code."""
     set_up_output()
     try:
         typer.run(demo)

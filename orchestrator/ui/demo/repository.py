@@ -85,7 +85,6 @@ def make_repository(wheel: Path, directory: Path) -> str:
 
 
 def uncompilable(repository: Path, commit: str) -> list[str]:
-    """Return every Python file of a commit that does not compile, with the reason."""
     repo = pygit2.Repository(str(repository))
     failures = []
     for path, content in _files(repo, repo[commit].peel(pygit2.Tree), ""):

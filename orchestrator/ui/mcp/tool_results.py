@@ -63,7 +63,6 @@ class ToolResults:
         return {"job": job_id, "next": "Call wait with this job."}
 
     def jobs(self, reports: Sequence[JobReport], launches: Sequence[Launch], offset: int) -> Json:
-        """Format a list of jobs, and the launches that have not led to one."""
         cut: list[str] = []
         jobs = [
             {"job": report.job_id, "status": report.status, "title": self._text(report.title)}

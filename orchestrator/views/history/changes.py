@@ -8,7 +8,6 @@ from codeconvoy.workers.tasks.held_proposals import compare_files
 
 
 async def diff_of_change(files: FileReader, workspace: str, change: Change) -> str:
-    """Return a change as `git diff` prints it."""
     sides = []
     for number in (change.number - 1, change.number):
         versions = [await files.version(workspace, file.path, number) for file in change.files]

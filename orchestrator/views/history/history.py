@@ -254,6 +254,5 @@ def writers_of(contents: Sequence[bytes]) -> list[int]:
 
 
 def tests_for(job: JobState | None, path: str) -> Sequence[str]:
-    """Return the tests that a job has for a file."""
     units = job.units.values() if job is not None else ()
     return sorted({unit.test_path for unit in units if unit.path == path and unit.test_path})

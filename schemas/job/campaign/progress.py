@@ -75,12 +75,10 @@ class Campaign(Part, frozen=True, kw_only=True):
 
     @property
     def start(self) -> int:
-        """The first number of problems."""
         return self.curve[0].left if self.curve else 0
 
     @property
     def left(self) -> int:
-        """The latest number of problems."""
         return self.curve[-1].left if self.curve else 0
 
     @property
@@ -90,7 +88,6 @@ class Campaign(Part, frozen=True, kw_only=True):
 
 
 def agents_of(spec: JobSpec) -> int:
-    """Return the number of agents that work for a campaign at once."""
     return spec.parallel or DEFAULT_AGENTS * len(spec.pipeline.generate)
 
 

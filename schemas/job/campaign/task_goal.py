@@ -8,7 +8,6 @@ from codeconvoy.schemas.results import Worked
 
 
 def count_of(number: int, noun: str = "problem") -> str:
-    """Return a number with its noun, such as `1,200 problems`."""
     return f"{number:,} {noun}{'s' * (number != 1)}"
 
 
@@ -20,7 +19,6 @@ def describe_left(start: int, left: int) -> str:
 
 
 def title_of(share: Share) -> str:
-    """Name the work of a share in one line."""
     if share.equal:
         return f"Fix the cause of {share.equal:,} times {share.problems[0].text!r}"
     first, *others = dict.fromkeys(problem.path for problem in share.problems)
@@ -44,6 +42,5 @@ def goal_of(spec: JobSpec, share: Share, earlier: TaskState | None) -> str:
 
 
 def why_unfixed(state: TaskState) -> str:
-    """Return why a task has ended without a change."""
     answer = state.result.summary.strip() if isinstance(state.result, Worked) else ""
     return state.reason or ("its agent changed nothing" + (f", and said: {answer}" if answer else ""))

@@ -41,7 +41,6 @@ _WITHOUT_AGENT = (TaskStatus.QUEUED, TaskStatus.HELD, TaskStatus.HUMAN, TaskStat
 
 
 def begin_campaign(step: Step) -> None:
-    """Ask for the first tasks."""
     campaign = step.job.campaign
     if step.spec.pilot and campaign.pilot is Pilot.NONE:
         step.change(campaign=campaign.updated(pilot=Pilot.RUNNING))
@@ -126,7 +125,6 @@ def _is_pilot_over(step: Step) -> bool:
 
 
 def _free_agents(step: Step) -> int:
-    """Return the number of tasks that may start now."""
     spec, campaign, agents = step.spec, step.job.campaign, agents_of(step.spec)
     if why_stopped(spec, campaign) or sum(len(share.attempt.keys) for share in campaign.open) >= MAX_KEYS:
         return 0
@@ -148,7 +146,6 @@ def _ask_finder(step: Step, tasks: int) -> None:
 
 
 def demand_of(step: Step, tasks: int) -> Demand:
-    """Return the request for so many tasks."""
     campaign = step.job.campaign
     quotas = (step.tasks[share.attempt.task_id].task.terms.quota for share in campaign.open)
     return Demand(

@@ -131,7 +131,6 @@ if __name__ == "__main__":
 
 
 def is_importable(path: str) -> bool:
-    """True for a module that can be imported by name, without running a program."""
     parts = PurePosixPath(path).parts
     names = [*parts[:-1], parts[-1].removesuffix(".py")]
     return path.endswith(".py") and parts[-1] not in _NOT_IMPORTED and names[-1].isidentifier()

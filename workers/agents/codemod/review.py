@@ -30,7 +30,6 @@ class Regression:
     blocking: bool = True
 
     def comment(self, path: str) -> str:
-        """Format the problem for people: its place, its message and its rule."""
         return f"{path}:{self.line}: {self.message} [{self.rule}]"
 
 
@@ -85,7 +84,6 @@ def _same(finding: RuffFinding) -> tuple[str, str]:
 
 
 def _lost(path: str, old: ast.Module, new: ast.Module) -> Iterator[Regression]:
-    """Find the public names and signatures that a change has removed."""
     was, now = surface(old), surface(new)
     public = was.public(path)
     yield from _lost_members("", public, now.names)
@@ -111,7 +109,6 @@ def _lost_members(
 
 
 def _methods(definition: PublicName) -> Mapping[str, PublicName]:
-    """Return the public methods of a class, without inherited ones."""
     return {
         name: member
         for name, member in definition.members.items()

@@ -32,7 +32,6 @@ class RuffFinding(msgspec.Struct, frozen=True):
 
     @property
     def rule(self) -> str:
-        """The rule's code."""
         return self.code or "syntax-error"
 
 

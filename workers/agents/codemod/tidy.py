@@ -75,7 +75,6 @@ class _Tidy(cst.CSTTransformer):
         return self._unwrap(updated_node, "type")
 
     def _unwrap(self, node: _Node, operand: str) -> _Node:
-        """Return the node, without parentheses around its operand."""
         value = getattr(node, operand)
         if "parentheses" not in self.rules or value is None or not value.lpar:
             return node
@@ -190,7 +189,6 @@ def _lines(
     leading: Sequence[cst.EmptyLine],
     trailing: cst.TrailingWhitespace,
 ) -> list[cst.SimpleStatementLine]:
-    """Return a line for each of the statements."""
     lines = [
         cst.SimpleStatementLine((statement.with_changes(semicolon=cst.MaybeSentinel.DEFAULT),))
         for statement in body

@@ -198,7 +198,6 @@ class ModelAgent(Agent):
         raise self._unusable(flaws, len(usages), repeated=False)
 
     def _unusable(self, flaws: Sequence[Mismatch], tries: int, *, repeated: bool) -> Unusable:
-        """Return the error for the flaws of the last answer."""
         # Without the nearest lines of the file, which are for the model.
         reasons = "; ".join(replace(flaw, nearest="").text for flaw in flaws)[:MAX_QUOTE_CHARS]
         match flaws[0].problem:
@@ -312,13 +311,11 @@ def _bare_object(lines: Sequence[str], i: int) -> FoundItem[str] | None:
 
 
 def _without_dots(task: TaskSpec) -> TaskSpec:
-    """Return a planned task whose paths don't begin with `./`."""
     also, reads = (tuple(path.removeprefix("./") for path in paths) for paths in (task.also, task.reads))
     return msgspec.structs.replace(task, path=task.path.removeprefix("./"), also=also, reads=reads)
 
 
 def _steps(context: Context, prompt: Prompt) -> Sequence[Question]:
-    """Return the questions that a model is asked, until an answer is usable."""
     if context.merge is not None:
         return MERGE_STEPS
     return EDIT_STEPS if prompt.json_schema is None else JSON_STEPS

@@ -202,7 +202,6 @@ def id_for(*texts: str) -> str:
 
 
 def new_id(*texts: str) -> str:
-    """Return an id that none of the texts holds."""
     digest = sha256("\0".join(texts).encode("utf-8", "replace")).hexdigest()
     ids = (digest[i : i + 4] for i in range(len(digest) - 3))
     return next((candidate for candidate in ids if not any(candidate in text for text in texts)), digest[:16])
@@ -216,7 +215,6 @@ def with_id(how: str, mark: str) -> str:
 
 
 def id_note(mark: str) -> str:
-    """Return the instruction to write the id after each delimiter."""
     return (
         f"The files hold lines that look like the delimiters of blocks. So write the id {mark} behind each "
         f"delimiter of your answer, and behind nothing else: <<<<<<< SEARCH {mark}, ======= {mark}, "

@@ -84,7 +84,6 @@ class Mismatch:
 
     @property
     def text(self) -> str:
-        """The flaw in words, for the model."""
         head = f"{self.block}: {self.reason}" if self.block else self.reason
         return f"{head}\nThe nearest lines of the file are:\n{self.nearest}" if self.nearest else head
 
@@ -113,7 +112,6 @@ class EditBlock:
 
     @property
     def name(self) -> str:
-        """The block's name in messages to the model."""
         return f"Block {self.number} ({self.path[:200]!r})"
 
 
@@ -185,7 +183,6 @@ def _read(reply: str) -> ReplyAnswer[_Item]:
 
 
 def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> FoundItem[_Item] | None:
-    """Return the block or other item that begins on a line."""
     line = lines[i]
     if (block := blocks.read(lines, i)) and not block.kind.startswith("REGION"):
         return FoundItem(block, 1 if block.closer else len(block.body) + 2)
@@ -261,7 +258,6 @@ def _check(block: EditBlock, base: Mapping[str, bytes | None]) -> None:
 
 
 def _delimiter_advice(content: object) -> str:
-    """Explain how to write a block whose content contains delimiters."""
     mark = new_id(repr(content))
     return (
         f" Where the content itself holds such lines, put the id {mark} behind each of the block's own: "
@@ -270,7 +266,6 @@ def _delimiter_advice(content: object) -> str:
 
 
 def _edited(path: str, blocks: Sequence[EditBlock], base: Mapping[str, bytes | None]) -> FileEdit:
-    """Apply the blocks of one path to its file."""
     first = blocks[0]
     if path not in base:
         files = ", ".join(sorted(base)[:20])
@@ -368,7 +363,6 @@ def _is_cut_short(text: Text, start: int, search: Sequence[str], searches: Seque
 
 
 def _unreadable(text: Text, block: EditBlock, search: Sequence[str], *, is_found: bool) -> _Flawed:
-    """Explain why a block does not apply."""
     if is_found:
         advice = _delimiter_advice(block.content)
         reason = f"it can be read in more than one way, for it holds ======= lines.{advice}"

@@ -90,7 +90,6 @@ class FailoverAgent(Agent):
 
 
 def switch(choice: Choice, error: AgentError | ModelUnavailable, following: Choice) -> Switch:
-    """Describe a failover to the next provider."""
     match error:
         case ModelUnavailable():
             why = "unavailable"
@@ -133,10 +132,8 @@ def summed(choice: Choice, usage: Usage | None, failed: Sequence[Failed]) -> Usa
 
 
 def spent(failed: Sequence[Failed]) -> Usage | None:
-    """Return the usage of the providers that have failed."""
     return total([error.usage for _, error in failed if error.usage is not None])
 
 
 def _within(context: Context, seconds: float) -> Context:
-    """Return the task with a part of its time."""
     return replace(context, task=msgspec.structs.replace(context.task, deadline_seconds=max(1, int(seconds))))

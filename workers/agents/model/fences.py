@@ -83,5 +83,4 @@ def delimiter_id(context: Context) -> str:
 
 
 def intents(items: Sequence[Intent]) -> str:
-    """Format the intents of changes as the end of a title."""
     return "; ".join(f"by {intent.role or 'somebody'} ({intent.summary or 'no summary'})" for intent in items)

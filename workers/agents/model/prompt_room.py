@@ -28,7 +28,6 @@ class Fitting:
 
 
 def others_part(context: Context, room: int) -> Fitting:
-    """Return the files that are there to be read only, as far as there is room."""
     shown = {context.task.path, *writable(context)}
     parts = {
         version.path: (version, "\n\n" + file_part("Another file, to know of and not to be changed", version))
@@ -48,7 +47,6 @@ def others_part(context: Context, room: int) -> Fitting:
 
 
 def _left_out(versions: Sequence[SeenFile]) -> str:
-    """Name the files that are not shown, if there are any."""
     if not versions:
         return ""
     named = [f"{v.path} ({len(v.content or b''):,} bytes)" for v in versions[:MAX_NAMED]]
@@ -57,7 +55,6 @@ def _left_out(versions: Sequence[SeenFile]) -> str:
 
 
 def map_part(whole: RepoMap, in_full: Collection[str], room: int) -> Fitting:
-    """Return the map of the repository, as far as there is room for it."""
     longest = MapExcerpt(text="", defined=0, listed=whole.files, files=whole.files)
     shown = show(whole, max(0, min(room, tokens.room(whole.tokens)) - len(_format_map(longest))), in_full)
     return Fitting(_format_map(shown) if shown.text else "", shown.left_out)
@@ -76,7 +73,6 @@ def _format_map(shown: MapExcerpt) -> str:
 
 
 def too_long(context: Context, size: int, limit: int) -> AgentError:
-    """Return the error for a prompt that is too long, with the sizes of its files and a remedy."""
     files = {context.file.path: context.file}
     files |= {version.path: version for version in context.others if version.path in writable(context)}
     sizes = ", ".join(f"{path} has {len(v.content or b''):,} bytes" for path, v in files.items() if path)

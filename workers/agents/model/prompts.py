@@ -160,7 +160,6 @@ def _continuing_prompt(context: Context, turn: Earlier, role: Role, limit: int) 
 
 
 def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
-    """Return the prompt that begins a conversation."""
     mark = delimiter_id(context)
     match context.task.work:
         case EditWork() as work:

@@ -49,7 +49,6 @@ _FENCE = "```"
 
 
 def how(mark: str = "") -> str:
-    """Return the instructions for answering regions, with the delimiters' id if they have one."""
     return delimiters.with_id(_HOW, mark)
 
 
@@ -190,6 +189,5 @@ def merged_charset(merge: PartialMerge) -> Charset:
 
 
 def shown(charset: Charset, part: bytes) -> str:
-    """Return a part of the file as a model is shown it: every line ends with a newline."""
     text = charset.decode(part).replace("\r\n", "\n")
     return text if not text or text.endswith("\n") else text + "\n"

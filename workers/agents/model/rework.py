@@ -49,7 +49,6 @@ def earlier(context: Context) -> Earlier | None:
 
 
 def again_parts(context: Context, former: EarlierWork, feedback: tuple[str, ...]) -> list[str]:
-    """Explain why the earlier answer was not enough, and show the changes of others."""
     may_write = writable(context)
     parts = feedback_parts("This answer was not accepted, because:", feedback)
     for file in (context.file, *context.others):

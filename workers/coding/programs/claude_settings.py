@@ -37,7 +37,6 @@ class ClaudeSettings(msgspec.Struct, rename="camel", omit_defaults=True):
 
     @property
     def variables(self) -> Mapping[str, str]:
-        """The values of `env` as text."""
         return {name: str(value) for name, value in self.env.items()}
 
     def key_helper(self, variables: Mapping[str, str]) -> TokenSource | None:

@@ -107,7 +107,6 @@ def _read(directory: Path) -> _Settings:
 
 
 def _merged(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[str, Any]:
-    """Return two layers of settings as one, table by table."""
     merged = dict(lower)
     for name, value in upper.items():
         are_tables = isinstance(value, dict) and isinstance(merged.get(name), dict)

@@ -101,7 +101,6 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
     @property
     def needs_model(self) -> bool:
-        """Whether the role has to name a model."""
         return any("{model}" in text for text in (*self.argv, *self.environment.values()))
 
 
@@ -129,7 +128,6 @@ class Start(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def start_of(preset: Preset, places: PresetValues) -> Start:
-    """Return the command that starts or resumes a session."""
     values = {name: getattr(places, name) for name in places.__struct_fields__}
     groups = {
         "{resume}": preset.resume if places.session else (),
@@ -153,7 +151,6 @@ def start_of(preset: Preset, places: PresetValues) -> Start:
 
 
 def encode_message(preset: Preset, message: str) -> bytes:
-    """Return a message as the program reads it on its stdin."""
     if not preset.stdin_line:
         return message.encode()
     return preset.stdin_line.replace("{message}", json.dumps(message)).encode() + b"\n"

@@ -90,7 +90,6 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def preamble(self) -> str:
-        """The text that leads up to the question."""
         return _QUESTION_MARK.split(self.summary, maxsplit=1)[0].strip() or "\n".join(self.last_lines)
 
 
@@ -130,7 +129,6 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
 
 
 def stored_cost(session: bytes, paths: EventPaths | None) -> Progress:
-    """Return the last cost and tokens that a stored session holds."""
     if paths is not None and paths.tokens:
         counting = EventPaths(cost=paths.cost, tokens=paths.tokens)
         for line in reversed(session.splitlines()):
@@ -216,5 +214,4 @@ def _tokens(value: object) -> tuple[int, int, int] | None:
 
 
 def _dollars(value: object) -> float:
-    """Return an amount of dollars; 0 if the value is not one."""
     return float(value) if isinstance(value, int | float) and 0 < value < MAX_DOLLARS else 0.0

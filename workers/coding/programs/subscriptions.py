@@ -75,7 +75,6 @@ def check_subscription(role: Role, *, is_own_machine: bool) -> None:
 
 
 def warn_of_login(role: Role) -> None:
-    """Log the notice if a role has the deprecated option."""
     if role.provider == CODING_AGENT and "login" in role.options:
         warn_deprecated("options.login")
 

@@ -59,7 +59,6 @@ class AgentHooks:
         return collected, changed, Objection(reason, message)
 
     def _select(self, edits: Sequence[FileChange], secrets: SharedSecrets) -> list[FileChange]:
-        """Return the hooks' edits that may land, and warn of the others. No agent could prevent them."""
         kept, dropped = [], {}
         for edit in (edit for edit in edits if edit.path not in secrets.paths):
             if reason := self._why_refused(edit, secrets):

@@ -30,7 +30,6 @@ class AnswerFile(Generic[T]):
 
     @property
     def path(self) -> str:
-        """The path of the file, for messages to the agent."""
         return f"~/convoy-{self.noun}.json"
 
     async def ask(

@@ -36,7 +36,6 @@ class Checkpoints:
         """The bytes that further deltas may take. If they outweigh their whole draft, a new one is cheap."""
 
     async def store_if_due(self, collect: Callable[[], Awaitable[StoredResult]]) -> None:
-        """Store a checkpoint if the interval has passed. A failure never costs the agent its work."""
         if time.monotonic() < self._due:
             return
         try:

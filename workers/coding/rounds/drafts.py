@@ -72,7 +72,6 @@ def _is_of_other_role(record: ProposalRecord, task: Task) -> bool:
 
 
 async def _add_tests(tools: Tools, task: Task, draft: StoredResult, held: HeldProposal) -> StoredResult:
-    """Return a draft with the edits of the tester's proposal, which contains the draft's own."""
     tested = await tools.held.read(task.workspace, held)
     rebased = await tools.checkouts.rebase(draft, task.workspace, held.snapshot)
     record = rebased.draft.proposal
@@ -134,7 +133,6 @@ def left_out_patches(checkout: Checkout, reasons: Mapping[str, str], room: int) 
 
 
 def stored_name(checkout: Checkout, path: str) -> str:
-    """Return a path as a record may hold it: valid UTF-8, and without a secret."""
     return checkout.secrets.safe_name(path).encode(errors="backslashreplace").decode()
 
 
@@ -158,7 +156,6 @@ def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> by
 
 
 def _stat(directory: Directory, path: str) -> os.stat_result | None:
-    """Return the status of a file; None if it was deleted, or replaced by a directory."""
     parent, _, name = path.rpartition("/")
     try:
         with directory.folder(parent) as folder:

@@ -102,7 +102,6 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
 
 
 async def _should_start_over(run: AgentRun) -> bool:
-    """Return whether a program without conversations has left the conflicts that it was given."""
     if run.program.preset.resume or run.calls.failure is not None or not run.conflicts:
         return False
     edits = (await run.checkout.collect()).edits
@@ -380,7 +379,6 @@ class EditRound:
             return Reconciled(collected, (), (), (), "")
 
     async def collect_draft(self) -> StoredResult:
-        """Return the agent's work so far. Its checkout stays as it is, so the agent may be running."""
         # The conversation comes first: it must not report an edit that the files lack.
         session = await asyncio.to_thread(self.run.read_session, self.others.known)
         proposed, left_out, objection = self._proposed, tuple[LeftOut, ...](), self._objection
@@ -401,7 +399,6 @@ class EditRound:
         )
 
     async def _store_draft(self) -> None:
-        """Store the agent's edits, with its conversation if there is room."""
         if self._proposed is None and not (self.run.has_started and self._stores_failure):
             return  # the earlier draft stays
         draft, writer = await self.collect_draft(), self.tools.writer

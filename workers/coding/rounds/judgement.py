@@ -105,7 +105,6 @@ def protected_edits(task: Task, collected: Collected) -> Objection | None:
 
 
 def unapplied_work(files: Sequence[LeftOut]) -> Objection:
-    """Object to edits that are only in a stash or on another branch."""
     named = messages.listed([f"{file.path} ({file.reason})" for file in files])
     reason = f"it left edits outside its working tree: {_brief(named, len(files))}"
     return Objection(reason, messages.side_work_message(named), is_final=True)
@@ -124,7 +123,6 @@ def _brief(named: str, count: int) -> str:
 
 
 def _excess(collected: Collected) -> str:
-    """Describe how the edits are over a limit; empty if they are not."""
     if unread := [path for path, why in collected.left_out.items() if why == TOO_LARGE]:
         return too_many_bytes(
             {edit.path: len(edit.content) for edit in collected.edits if edit.content}, unread
@@ -139,7 +137,6 @@ def failed_check(command: str, output: str, cause: str, failed_tests: Sequence[s
 
 
 def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:
-    """Return the paths that the task may not write."""
     if work.tests is not None:
         paths = [path for path in paths if not matches(work.tests.writes, path)]
     if task.path:

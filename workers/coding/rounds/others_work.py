@@ -51,7 +51,6 @@ class Reconciled:
 
     @property
     def questions(self) -> list[Undoing]:
-        """The files about which the agent has to decide."""
         return [undoing for undoing in self.restored if undoing.question]
 
 
@@ -74,7 +73,6 @@ class OthersWork:
         self.began, self._listed = began, self._checkout.snapshot
 
     def resume(self, stored: StoredResult, draft: Proposed, *, has_landed: bool) -> None:
-        """Continue the work of a draft."""
         if has_landed and stored.session is None:  # the agent holds nothing of that time
             return
         self.began, self._notices = draft.start, set(draft.notices)
@@ -244,5 +242,4 @@ def _purposes(changes: Sequence[Change]) -> Mapping[int, str]:
 
 
 def purpose_of(change: Change) -> str:
-    """Return what a change was made for, on one line."""
     return " ".join((change.message or change.summary or change.role).split())[:MAX_QUOTE_CHARS]

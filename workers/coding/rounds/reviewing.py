@@ -50,7 +50,6 @@ VOTE = AnswerFile("vote", _parse_vote)
 
 
 async def review(work: ReviewWork, held: HeldChange | None, runs: AgentRuns) -> Proposed:
-    """Return the agent's vote on a held proposal, or on the changes of one file."""
     tools, task = runs.tools, runs.task
     opening = _open_file(runs, work.since) if held is None else _open_held(runs, held)
     async with opening as (run, change):
@@ -74,7 +73,6 @@ async def _judge_vote(run: AgentRun, initial: Collected, vote: Vote) -> Objectio
 
 
 async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Proposed:
-    """Return a held proposal together with the tests that the agent has written for it."""
     tools, task = runs.tools, runs.task
     view = await tools.workspaces.view(task.workspace)
     async with _open_held(runs, held) as (run, change):
@@ -121,7 +119,6 @@ def _differences(initial: Collected, collected: Collected) -> list[str]:
 
 @asynccontextmanager
 async def _open_held(runs: AgentRuns, held: HeldChange) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
-    """Set up the agent with a held proposal as the uncommitted edits of its checkout."""
     snapshot = held.reference.snapshot
     record = runs.tools.writer.record(runs.task, replace(held.proposed, snapshot=snapshot))
     async with runs.open(StoredResult(proposal=record), snapshot) as run:

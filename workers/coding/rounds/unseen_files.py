@@ -30,7 +30,6 @@ class UnseenFiles:
         self._has_notice = False
 
     def continue_draft(self, stored: StoredResult) -> None:
-        """Take over the files of an earlier round."""
         draft, self.named = stored.proposal.payload, stored.named_files
         self._earlier_ignored = [file for file in stored.left_out if file.reason == IGNORED]
         if isinstance(draft, Proposed) and isinstance(draft.result, Worked):

@@ -29,7 +29,6 @@ class WeakeningNotes:
     """The reason is about the findings, so a later message on another subject does not replace it."""
 
     def continue_draft(self, draft: Proposed) -> None:
-        """Take over from an earlier round whose edits have not landed."""
         self.has_failed_check, self.reason = draft.terms.has_failed_check, draft.reason
         self.early_test_edits = draft.early_test_edits
         is_asked_now = self.run.task.terms.was_questioned and not draft.terms.was_questioned

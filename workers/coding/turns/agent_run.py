@@ -143,7 +143,6 @@ class AgentRun:
         return self.calls.spent or self._reported.usage
 
     def restore_session(self, session: AgentSession) -> None:
-        """Continue a stored conversation."""
         with Directory(self.sandbox.home) as home:
             home.write(session.path, session.content)
         self.session_id = session.session_id
@@ -327,7 +326,6 @@ class AgentRun:
 
 
 def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
-    """Return the error of a program that has failed; None if it has ended normally."""
     progress, title = ended.progress, preset.title
     reason = (progress.failure or ended.errors.strip()[-MAX_QUOTE_CHARS:] or progress.step).strip()
     if progress.failure:

@@ -82,7 +82,6 @@ class Loop(NamedTuple):
 
     @property
     def description(self) -> str:
-        """The calls and their number, for the agent and the user."""
         first, more = self.calls[0], len(self.calls) - 1
         call = first if len(first) <= _MAX_QUOTED_CHARS else f"{first[:_MAX_QUOTED_CHARS]}…"
         if more:
@@ -165,7 +164,6 @@ def tool_uses_in(conversation: object) -> list[ToolUse]:
 
 
 def session_entries(content: bytes) -> list[object]:
-    """Parse the complete lines of a session file."""
     entries = []
     for line in content.splitlines():
         with suppress(ValueError, RecursionError):

@@ -74,7 +74,6 @@ class AgentTurn:
     """Returns a notice if the agent repeats itself. Raises an error if it has to stop."""
 
     async def run(self, stdin: bytes) -> Ended:
-        """Give the program its message, and wait for its end."""
         await self.session.write(stdin)
         if not self.preset.listens:
             self.session.close_stdin()

@@ -35,7 +35,6 @@ CONTINUED = "You have worked on this task before, and your copy of the project h
 
 
 def first_message(task: Task, work: EditWork, instructions: str) -> str:
-    """Return the task, as the agent is given it."""
     parts = [instructions, task.goal, *map(str, task.answers), _scope(task, work), protection_notice(task)]
     parts += [services_message(task), campaign_notice(task)]
     if task.directory:
@@ -97,7 +96,6 @@ def interrupted_message(conflicts: Mapping[str, str], changes: Mapping[str, str]
 
 
 def follow_up_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
-    """Introduce a round that begins because of the user's messages."""
     return "\n\n".join(
         (
             "The user has written to you. Your copy of the project is up to date.",
@@ -121,12 +119,10 @@ def again_message(task: Task, conflicts: Mapping[str, str], changes: Mapping[str
 
 
 def start_over_message(task: Task) -> str:
-    """Return the feedback for an agent that gets no draft; empty if there is none."""
     return "".join(f"An earlier try was not accepted: {why}" for why in task.feedback[-1:])
 
 
 def lost_message(files: Sequence[LeftOut]) -> str:
-    """Name the edits that a continued draft lacks; empty if it is whole."""
     named = listed(with_reasons({file.path: file.reason for file in files}))
     return f"Your edits of these files could not be taken, and are gone: {named}" if files else ""
 
@@ -138,7 +134,6 @@ def rebased_message(conflicts: Mapping[str, str], changed: Sequence[str]) -> str
 
 
 def _describe_changes(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> Sequence[str]:
-    """Describe the changes of others since the agent stopped."""
     moved = [moved_message(changes)] if changes else []
     return [*moved, conflict_message(conflicts)] if conflicts else moved
 
@@ -164,7 +159,6 @@ def moved_message(changes: Mapping[str, str]) -> str:
 
 
 def landed_message(changes: Sequence[tuple[str, Sequence[str]]]) -> str:
-    """List the changes that have landed since the agent's last turn, by title and files."""
     lines = [
         f"- {title} ({first_names(paths, MAX_FILES_OF_CHANGE)})" for title, paths in changes[-MAX_LISTED:]
     ]
@@ -172,7 +166,6 @@ def landed_message(changes: Sequence[tuple[str, Sequence[str]]]) -> str:
 
 
 def red_head_message(command: str, output: str, cause: str) -> str:
-    """Report a check that fails without the agent's edits."""
     return (
         f"The project's check has failed without your edits: {command}\n"
         f"Mend only the failures that belong to your task, and add no new one.\n\n{_failure(output, cause)}"
@@ -225,7 +218,6 @@ def too_large_message(excess: str) -> str:
 
 
 def left_out_message(named: str) -> str:
-    """Name the files that no proposal can hold, and the agent's choices."""
     return (
         f"These files can't be taken: {named}. If the task can be done without these edits, undo them, and "
         "put back what you have moved there. If the task needs them, change nothing more and end: the user "
@@ -271,7 +263,6 @@ def no_change_message() -> str:
 
 
 def check_message(command: str, output: str, cause: str) -> str:
-    """Report a check that fails only with the agent's edits."""
     failure = _failure(output, cause)
     return f"With your changes this check fails, and without them it passes: {command}\n\n{failure}"
 
@@ -292,7 +283,6 @@ def hook_message(output: str, edited: Sequence[str]) -> str:
 
 
 def with_reasons(files: Mapping[str, str]) -> Sequence[str]:
-    """Format each file with the reason why it can't be proposed."""
     return tuple(f"{path} ({why})" for path, why in files.items())
 
 

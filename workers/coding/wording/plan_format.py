@@ -50,7 +50,6 @@ class _Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def plan_instructions(path: str, roles: Sequence[str]) -> str:
-    """Return the text that follows the goal in a planner's first message."""
     return _INSTRUCTIONS.format(path=path, roles=", ".join(roles), limit=MAX_PLANNED_TASKS)
 
 

@@ -97,7 +97,6 @@ def no_test_message(paths: Sequence[str], writes: Sequence[str]) -> str:
 
 
 def tests_added_message(paths: Sequence[str]) -> str:
-    """Name the tests that an author's copy has gained; empty if there are none."""
     return (
         f"A tester has added tests to your edits. Read them, and keep them: {listed(paths)}" if paths else ""
     )

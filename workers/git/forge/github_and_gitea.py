@@ -53,7 +53,6 @@ class PostJson(msgspec.Struct, kw_only=True):
         return self.user is not None and (self.user.type == "Bot" or has_bot_name(self.user.login))
 
     def as_comment(self, kind: CommentKind, *, is_settled: bool = False) -> ForgeComment:
-        """Convert it to a comment on no line."""
         body, url = self.body or "", self.html_url
         return ForgeComment(
             kind, self.id, self.author, body, url, is_settled=is_settled, is_bot=self.is_by_bot
@@ -69,7 +68,6 @@ class ReviewJson(PostJson, kw_only=True):
 
 
 def summaries_of(reviews: Sequence[ReviewJson]) -> list[ForgeComment]:
-    """Convert the submitted reviews, which forges list the oldest first."""
     approvals = {review.author: i for i, review in enumerate(reviews) if review.state == "APPROVED"}
     return [
         review.as_comment(

@@ -97,7 +97,6 @@ class GitHubChecks:
     path: str
 
     async def failed(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
-        """List the results whose latest run has failed."""
         failures = []
         with skipping("commit statuses", skipped):
             statuses = await self.api.read_pages(f"{self.path}/commits/{commit}/status", _Status, "statuses")

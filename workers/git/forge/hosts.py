@@ -59,7 +59,6 @@ class Address:
 
     @property
     def authority(self) -> str:
-        """The host, and the port unless it is the default."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{host}:{self.port}" if self.port else host
 

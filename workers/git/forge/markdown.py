@@ -54,7 +54,6 @@ def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]
 
 
 def has_sections(body: str) -> bool:
-    """Return whether codeconvoy has written a part of a text."""
     return "<!-- convoy:begin " in body
 
 

@@ -48,12 +48,10 @@ class Checkout:
 
     @property
     def snapshot(self) -> int:
-        """The last change that the checkout holds."""
         return self.tree.number
 
     @property
     def tree(self) -> SnapshotTree:
-        """The files of the checkout's snapshot."""
         return self._work.tree
 
     @property
@@ -66,7 +64,6 @@ class Checkout:
         self._work.secrets = secrets
 
     def content_of(self, path: str) -> bytes | None:
-        """Return the content of a file in the snapshot, or None if it has no such file."""
         entry = self.tree.files.get(path)
         return None if entry is None else self.tree.contents.read(entry.blob)
 

@@ -167,7 +167,6 @@ class _Newer:
 
 
 def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
-    """Return an edit as it appears in a checkout of its snapshot."""
     content = edit.content
     if content is None and edit.result is not None:  # only the mode has changed
         content = tree.contents.read(edit.result.blob)
@@ -175,6 +174,5 @@ def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
 
 
 def has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
-    """Return whether the edits of a draft are among these changes."""
     # A conflict is resolved in the same round, or by a person in a later one.
     return any(change.task_id == draft.task_id and change.round >= draft.round for change in changes)

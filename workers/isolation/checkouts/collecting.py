@@ -104,7 +104,6 @@ async def _find_unusable_head(commits: OwnCommits) -> str:
 
 
 def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> Differences:
-    """Find the files that differ from the snapshot."""
     edits: list[FileChange] = []
     left_out = dict(listing.left_out)
     with Directory(work.path) as directory:
@@ -152,7 +151,6 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
 
 
 def mode_of(status: os.stat_result) -> Mode:
-    """Return the mode that git gives a file."""
     if stat.S_ISLNK(status.st_mode):
         return Mode.SYMLINK
     return Mode.EXECUTABLE if status.st_mode & stat.S_IXUSR else Mode.FILE

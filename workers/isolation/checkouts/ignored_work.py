@@ -69,7 +69,6 @@ class _Search:
         self._edits = {edit.path: edit for edit in collected.edits if not edit.path.endswith(".gitignore")}
 
     def find_at(self, root: str) -> Iterator[IgnoredFile]:
-        """Yield the program's files at or below an ignored path."""
         work = self._work
         if any(map(self._is_output_folder, parents_of(root))):
             return
@@ -85,7 +84,6 @@ class _Search:
                 yield IgnoredFile(path, bool(_SOURCE_NAME.fullmatch(name)) or self._is_mentioned(name))
 
     def _list(self, root: str) -> Mapping[str, os.stat_result]:
-        """List the files at or below a path, without the folders of tools."""
         files, waiting, room = dict[str, os.stat_result](), [root], MAX_FOLDER_ENTRIES
         while waiting:
             parent, _, name = (path := waiting.pop()).rpartition("/")

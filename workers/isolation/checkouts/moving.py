@@ -45,9 +45,7 @@ class Moved:
 class Newer(Protocol):
     """Reads newer snapshots of a checkout's workspace."""
 
-    async def read(self, number: int) -> SnapshotTree:
-        """Return the files after a change."""
-        ...
+    async def read(self, number: int) -> SnapshotTree: ...
 
     async def labels(self, since: int, number: int) -> Mapping[str, str]:
         """Return the purpose of each file's last change after `since`, by path."""
@@ -76,7 +74,6 @@ class Mover:
         return Moved(work.tree.number)
 
     async def _try_to_move(self, number: int, *, with_markers: bool) -> Moved | None:
-        """Move once; None if the program was in the way."""
         work = self._work
         labels = await self._newer.labels(work.tree.number, number)
         newest = await self._newer.read(number)

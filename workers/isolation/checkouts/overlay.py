@@ -20,7 +20,6 @@ class Overlay:
     """A checkout on top of a layer. A file is *shared* until the kernel copies it up for its first write."""
 
     def __init__(self, sandbox: Sandbox, layer: Layer, needs_all_reads: bool) -> None:
-        """Use `mount_snapshot`."""
         self.layer, self._path = layer, sandbox.checkout
         self._upper = Directory(sandbox.checkout)  # opened before the mount, so it never shows the layer
         self.opened = OpenedFiles(layer.files, is_exact=needs_all_reads)
@@ -57,7 +56,6 @@ class Overlay:
         self.copy_up((*unwatched, *self.layer.files.select(_is_symlink)))
 
     def close(self) -> None:
-        """Stop watching, and release the sandbox's files."""
         self.opened.close()
         self._upper.close()
 

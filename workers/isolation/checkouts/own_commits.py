@@ -92,7 +92,6 @@ class OwnCommits:
     """The commits of one checkout's program."""
 
     def __init__(self, path: Path, git: GitRunner | None, tree: SnapshotTree) -> None:
-        """Begin with the snapshot that `.git` was written for."""
         self._path, self._git, self._history, self._shared = path, git, tree.history, tree.shared
         self.snapshot = tree.commit()
         """The commit that stands for the checkout's snapshot."""

@@ -38,7 +38,6 @@ class SharedSecrets:
         return self._copies[copied] if copied in self._copies and not self._is_committed(copied) else ""
 
     def why_refused(self, path: str, content: bytes) -> str:
-        """Return why a file can't be proposed; empty if it can."""
         name = os.fsencode(path)
         if source := self._source_of(content) or self._source_of(name):
             return f"it holds a secret from {source}, {OUT_OF_GIT}"
@@ -52,7 +51,6 @@ class SharedSecrets:
         return bool(self.why_refused("", content))
 
     def safe_name(self, path: str) -> str:
-        """Return the name under which a file may be reported."""
         return MARK if self.holds_secret(os.fsencode(path)) else path
 
     def _is_committed(self, value: bytes) -> bool:

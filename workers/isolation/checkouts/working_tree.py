@@ -40,11 +40,9 @@ class KnownVersions:
         """Ignored files and folders that `prepare` has made, and the time when they were complete."""
 
     def note_untouched(self, files: Mapping[str, os.stat_result]) -> None:
-        """Note that these files hold the snapshot's content."""
         self._untouched |= {path: _Stamp(status.st_ino, status.st_ctime_ns) for path, status in files.items()}
 
     def is_untouched(self, path: str, status: os.stat_result) -> bool:
-        """Whether a file is known to hold the snapshot's content."""
         return self._untouched.get(path) == (status.st_ino, status.st_ctime_ns)
 
     def forget(self, paths: Iterable[str]) -> None:
@@ -53,16 +51,13 @@ class KnownVersions:
             self._untouched.pop(path, None)
 
     def note_generated(self, files: Mapping[str, os.stat_result], others: Iterable[str]) -> None:
-        """Note that all `files` but the `others` were generated."""
         for path in files.keys() - others:
             self._generated[path] = _Stamp(files[path].st_ino, files[path].st_mtime_ns)
 
     def is_generated(self, path: str, status: os.stat_result) -> bool:
-        """Whether a file was generated, and has not changed since."""
         return self._generated.get(path) == (status.st_ino, status.st_mtime_ns)
 
     def note_prepared(self, ignored: Iterable[str]) -> None:
-        """Note that these ignored files and folders were generated, as they are now."""
         self._prepared, self._prepared_ns = frozenset(ignored), time.time_ns()
 
     def is_prepared(self, path: str, status: os.stat_result) -> bool:
@@ -75,7 +70,6 @@ class KnownVersions:
         return self.reads.single if self.reads.are_recorded else dict.fromkeys(tree.files, tree.number)
 
     def recall_reads(self, reads: Mapping[str, int], tree: SnapshotTree) -> None:
-        """Add the reads of another checkout."""
         # Nobody can read a deleted file again: it would keep the program's edits from landing for ever.
         self.reads.recall(
             {path: number if path in tree.files else tree.number for path, number in reads.items()}

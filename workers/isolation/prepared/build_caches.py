@@ -106,7 +106,6 @@ class WarmStart:
         return cls(stored, key, tree, prepared, caches, files)
 
     def describe(self, log: CommandLog) -> None:
-        """Name the caches in the log, if there are any."""
         if self.found:
             log.note(
                 f"[starts with the build caches of the base: {', '.join(cache.name for cache in self.found)}]"

@@ -42,7 +42,6 @@ def history_of(tree: SnapshotTree) -> str:
 
 
 def digest(*values: object) -> str:
-    """Return a short hash of values that JSON can hold."""
     return sha256(json.dumps(values, sort_keys=True).encode()).hexdigest()[:24]
 
 

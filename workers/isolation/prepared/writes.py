@@ -23,7 +23,6 @@ class WriteFinder:
     """Compares a checkout before and after a command. No program may run during its calls."""
 
     def __init__(self, checkout: Path, tree: SnapshotTree) -> None:
-        """Note the state of a fresh checkout of this snapshot."""
         self._checkout, self._files = checkout, tree.files
         self._before = self._scan()
         self.begun_ns = time.time_ns()
@@ -31,7 +30,6 @@ class WriteFinder:
         time.sleep(TICK_SECONDS)
 
     def finish(self) -> Writes:
-        """Return what has been written since."""
         before, after = self._before, self._scan()
         changed = tuple(path for path in self._files if after.get(path) != before.get(path))
         return Writes(changed, tuple(sorted((after.keys() - before.keys()) | (after.keys() & changed))))

@@ -47,7 +47,6 @@ _NO_LEAK_CHECK = {"LSAN_OPTIONS": "detect_leaks=0"}
 
 
 def inside(directory: str, stage: str) -> str:
-    """Return the path of a directory of the stage, as the command sees it."""
     return _INSIDE[directory] if stage == STAGE else f"{stage}/{directory}"
 
 
@@ -75,7 +74,6 @@ def environment_of(stage: str, toolchains: Toolchains, variables: Mapping[str, s
 
 
 def system_files() -> list[str]:
-    """Return the files and directories of /etc that every sandbox shows."""
     return [str(path) for path in matching(Path("/etc"), _SYSTEM_FILES)]
 
 

@@ -56,11 +56,9 @@ class Certificates:
         return ssl.create_default_context(cadata=b"\n".join(self._trusted).decode())
 
     def bundle(self) -> bytes:
-        """Return all authorities as a PEM file."""
         return b"".join(certificate + b"\n" for certificate in (*self._trusted, *self._own))
 
     def java_store(self) -> bytes:
-        """Return all authorities as a PKCS #12 trust store."""
         from cryptography import x509
         from cryptography.hazmat.primitives.serialization import PrivateFormat, pkcs12
 

@@ -47,11 +47,9 @@ class CommandLog:
             await self._on_prepare(reason)
 
     def note(self, line: str) -> None:
-        """Add a line of codeconvoy's own."""
         self.write((b"" if self._is_at_line_start else b"\n") + f"{line}\n".encode(errors="replace"))
 
     def write(self, chunk: bytes) -> None:
-        """Add output."""
         if not chunk:
             return
         if self._echo is not None:

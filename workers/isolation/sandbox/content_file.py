@@ -35,7 +35,6 @@ class ContentFile:
         return blob in self._stored or blob in self._places
 
     def add(self, blob: str, content: bytes) -> None:
-        """Keep a content."""
         with self._lock:
             if blob not in self:
                 place = self.size, len(content)
@@ -56,7 +55,6 @@ class ContentFile:
         return os.pread(self._file, length, offset)
 
     def copy(self, blob: str, target: int) -> None:
-        """Write a content to a descriptor."""
         if blob in self._stored:
             rest = memoryview(self._load(blob))
             while rest:

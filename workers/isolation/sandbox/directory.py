@@ -24,7 +24,6 @@ class Directory:
     """A directory with an owner, to whom all new files are given. Close it after use."""
 
     def __init__(self, path: Path) -> None:
-        """Open a directory that exists."""
         self._root = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         self._owner = os.fstat(self._root)
 
@@ -120,7 +119,6 @@ class Directory:
         return written
 
     def _create(self, folder: int, name: str, entry: Entry, contents: ContentFile) -> None:
-        """Write a new file or symlink."""
         if entry.mode is Mode.SYMLINK:
             os.symlink(contents.read(entry.blob), os.fsencode(name), dir_fd=folder)
             return
@@ -154,7 +152,6 @@ class Directory:
         return None
 
     def remove_empty_folders(self, path: str) -> None:
-        """Remove the directories that a file was in, as far as they are empty."""
         parent, _, name = path.rpartition("/")[0].rpartition("/")
         while name:
             try:

@@ -132,7 +132,6 @@ class Forwarding:
         return int(listener.getsockname()[1])
 
     async def close(self) -> None:
-        """End all connections, and let no further one through."""
         for server in self._servers:
             server.close()
         for task in self._connections:

@@ -82,7 +82,6 @@ def _links(checkout: Directory, folder: str, mounts: Sequence[str]) -> Iterator[
 
 
 def interpreter_directories() -> Iterator[Path]:
-    """Yield the directories of the worker's own Python, which every sandbox shows."""
     yield from needed_by([Path(sys.executable)])
     prefixes = {sys.prefix, sys.exec_prefix, sys.base_prefix, sys.base_exec_prefix}
     for prefix in outermost(prefixes | {os.path.realpath(prefix) for prefix in prefixes}):

@@ -136,7 +136,6 @@ class OpenedFiles:
         return watched
 
     def keep_watches(self, count: int) -> None:
-        """Remove all watches but the first ones."""
         assert self._queue is not None, "it has a share"
         with self._queue.lock:
             self._queue.read()

@@ -32,7 +32,6 @@ class _Reporter:
         self.passed = self.failed = 0
 
     def begin(self) -> None:
-        """Report that tests are about to be loaded, unless that was done."""
         if self.depth:
             return
         # Hidden from processes that the tests start: what fails there may be meant to fail.
@@ -41,13 +40,11 @@ class _Reporter:
         self.announce()
 
     def announce(self) -> None:
-        """Report that a run of tests has begun, unless that was done."""
         if not self.open:
             self.open, self.passed, self.failed = True, 0, 0
             self._send("began")
 
     def end(self) -> None:
-        """Report what was counted."""
         if self.open and not self.depth:
             self.open = False
             self._send(f"ended {self.passed} {self.failed}")
@@ -125,7 +122,6 @@ class _UnittestFinder:
     """Finds `unittest.main` as Python does, and changes it once it is loaded."""
 
     def find_spec(self, name: str, path: Any = None, target: ModuleType | None = None) -> ModuleSpec | None:
-        """Implement `importlib.abc.MetaPathFinder`."""
         if name != "unittest.main":
             return None
         from importlib.machinery import PathFinder
@@ -144,7 +140,6 @@ class _UnittestFinder:
 
 
 def _is_test_run(argv: list[str]) -> bool:
-    """Return whether the arguments are those of `python -m pytest`, `python -m unittest` or `pytest`."""
     if not {"--version", "-V", "--help", "-h"}.isdisjoint(argv):
         return False
     rest = iter(argv[1:])

@@ -142,7 +142,6 @@ class Sandbox:
         limits: Limits,
         policy: SandboxPolicy,
     ) -> None:
-        """Use `open_sandbox`."""
         self._program, self._made, self._groups = program, storage, groups
         self._limits, self._lenient = limits, policy.unsandboxed
         self.policy, self.toolchains = policy, policy.toolchains
@@ -420,7 +419,6 @@ class Sandbox:
         return listener
 
     async def close(self) -> None:
-        """Kill what runs, and remove all files."""
 
         async def end() -> None:
             for session in filter(None, (self._session, *self._beside)):
@@ -467,7 +465,6 @@ async def open_sandbox(limits: Limits, policy: SandboxPolicy = STRICT) -> Sandbo
 
 
 async def _open(program: str | None, limits: Limits, policy: SandboxPolicy) -> Sandbox:
-    """Make a sandbox with this bubblewrap, or without one."""
     groups = await asyncio.to_thread(cgroups.create, limits.memory_bytes, limits.processes + _OVERHEAD)
     try:
         storage: Namespaces | ScratchDirectory

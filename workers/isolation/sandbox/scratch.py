@@ -22,7 +22,6 @@ class ScratchDirectory:
     """A new directory of this process's own."""
 
     def __init__(self, parent: Path | None = None) -> None:
-        """Create the directory in `parent`, by default in the system's temporary directory."""
         while True:
             self.path = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}-", dir=parent))
             # Until it is locked, another process may take it for left over and remove it.
@@ -36,7 +35,6 @@ class ScratchDirectory:
             os.close(self._lock)
 
     def remove(self) -> None:
-        """Remove the directory and its contents."""
         try:
             remove_tree(self.path)
         finally:

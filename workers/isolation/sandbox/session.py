@@ -156,7 +156,6 @@ class Session:
         return await self._finish()
 
     def close(self) -> None:
-        """Read no further output."""
         self._output.close()
 
     async def _finish(self) -> int:

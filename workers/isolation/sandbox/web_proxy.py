@@ -70,7 +70,6 @@ class WebProxy:
         return None if origin in self._vendors else self._downloads
 
     async def serve(self, client: Streams) -> None:
-        """Serve a connection to the proxy's port."""
         with self._answering_refusals(client):
             request = await _read_request(client)
             url = request.target.decode()
@@ -108,7 +107,6 @@ class WebProxy:
                 await join(client, await self._tunnel(origin))
 
     async def _forward(self, client: Streams, request: h11.Request, origin: WebOrigin, target: str) -> None:
-        """Send one request to its server, and copy the response."""
         if not target.startswith("/") or request.method == b"TRACE":  # its response would echo a login
             raise ValueError(target)
         headers = [(name, value) for name, value in request.headers if name not in _REPLACED]

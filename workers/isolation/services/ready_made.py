@@ -72,7 +72,6 @@ def resolve(name: str, service: ServiceSpec, shared: Assignments = ()) -> Servic
 
 
 def preset_of(name: str, service: ServiceSpec) -> str:
-    """Return the name of a service's preset; empty if it has its own start command."""
     return service.preset or ("" if service.start else name)
 
 
@@ -83,7 +82,6 @@ def variables_of(services: Services) -> dict[str, str]:
 
 
 def service_problems(services: Services) -> Iterator[BadInput]:
-    """Yield everything that is wrong with a job's services."""
     if len(services) > MAX_SERVICES:
         reason = f"{len(services)} are more than {MAX_SERVICES}"
         yield BadInput("services", reason, "Start several servers with one command")

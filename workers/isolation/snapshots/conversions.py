@@ -48,7 +48,6 @@ class Conversions:
         return self if rules == self.rules else Conversions(self.lfs, rules)
 
     def find(self, paths: Collection[str]) -> dict[str, Conversion]:
-        """Return the conversions of those paths that have one."""
         if not self.rules:
             return {}
         if isinstance(paths, FileTable):

@@ -57,7 +57,6 @@ class FileTable(Mapping[str, Entry]):
         return self._whole().values()
 
     def changed(self, changes: Changes) -> "FileTable":
-        """Return the table after some changes."""
         if not changes:
             return self
         merged = {**self.changes, **changes}
@@ -90,7 +89,6 @@ class FileTable(Mapping[str, Entry]):
         return totals[name] - old + sum(measure(path, entry) for path, entry in present(self.changes).items())
 
     def has_folder(self, path: str) -> bool:
-        """Return whether any entry is below this path."""
         return self.base.folders[path] + self._folder_changes[path] > 0
 
     @cached_property
@@ -104,7 +102,6 @@ class FileTable(Mapping[str, Entry]):
 
 
 def present(changes: Changes) -> dict[str, Entry]:
-    """Return the changes without the deletions."""
     return {path: entry for path, entry in changes.items() if entry is not None}
 
 

@@ -78,7 +78,6 @@ class IndexChanges:
     """A program's changes to the index of its checkout. They decide about files that git ignores."""
 
     def __init__(self, files: FileTable, index: bytes) -> None:
-        """Begin with the index that was written, and its entries."""
         self.added = frozenset[str]()
         """Paths that were added, as by `git add --force`."""
         self.removed = frozenset[str]()
@@ -86,7 +85,6 @@ class IndexChanges:
         self.rewritten(files, index)
 
     def rewritten(self, files: FileTable, index: bytes) -> None:
-        """Go on from another index, which holds these files."""
         self._written, self._kept = files, self.added
         self._checksum: bytes = index[-_CHECKSUM_BYTES:]
         self._staged: dict[str, str | None] = {}

@@ -72,7 +72,6 @@ class IgnoreRules:
         """Whether each directory is ignored that was asked about."""
 
     def add(self, folder: str, rules: bytes) -> None:
-        """Add the content of a directory's `.gitignore`."""
         self._unwritten[_as_text(folder)] = rules
 
     def is_ignored(self, path: str, *, is_folder: bool = False) -> bool:

@@ -35,13 +35,11 @@ class Pointer(NamedTuple):
 
     @classmethod
     def parse(cls, text: bytes) -> "Pointer | None":
-        """Return the pointer that a blob holds, if it is one."""
         match = _POINTER.fullmatch(text)
         return cls(int(match[2]), match[1].decode(), text) if match else None
 
     @property
     def path(self) -> Path:
-        """The place of the content in a directory of LFS."""
         return Path("objects", self.oid[:2], self.oid[2:4], self.oid)
 
 

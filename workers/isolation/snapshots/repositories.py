@@ -98,7 +98,6 @@ class WorkspaceRepositories:
         self._submodules: dict[tuple[str, str], Submodule] = {}
 
     def new_contents(self) -> ContentFile:
-        """Return contents that begin with those of the base commit."""
         return ContentFile(self.size, self._lengths, self.store.read)
 
     def take_in(self, heads: tuple[str, ...], commits: Iterable[str]) -> tuple[tuple[str, ...], Differences]:

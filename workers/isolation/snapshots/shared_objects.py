@@ -45,7 +45,6 @@ class SharedObjects:
         """The tree that was written last. The next one is written as a difference from it."""
 
     def add(self, kept: Path) -> None:
-        """Add the history of a further commit."""
         link_packs(kept, self.directory)
         objects = pygit2.Odb(str(self.directory / "objects"))
         cut_history(self.directory, [commit for commit in shallow_commits(kept) if commit in objects])

@@ -94,12 +94,10 @@ class SnapshotTree:
 
     @property
     def attribute_files(self) -> list[str]:
-        """The paths of the `.gitattributes` files."""
         return attribute_files(self.files.select(_may_hold_attributes))
 
     @cached_property
     def conversions(self) -> Conversions:
-        """The conversions that the snapshot's `.gitattributes` ask for."""
         rules = {path: self.contents.read(self.files[path].blob) for path in self.attribute_files}
         return self.inherited.under(rules, self.submodules)
 
@@ -134,7 +132,6 @@ class SnapshotTree:
         return store.commit(self.committed, self.contents, parents or heads, f"{subject} {self.number}")
 
     def why_refused(self, path: str) -> str:
-        """Return why no proposal can name this path; empty if one can."""
         for other, entry in self.left_out.items():
             if path == other or collide(path, other):
                 if entry.mode is Mode.SUBMODULE:
@@ -173,7 +170,6 @@ class SnapshotTree:
         return replace(self, files=self.files.changed(changes), edited=self.edited.union(changes))
 
     def with_file(self, path: str, content: bytes) -> "SnapshotTree":
-        """Return the same files and one more, or one with another content."""
         blob = blob_id(content)
         self.contents.add(blob, content)
         in_the_way = {name: None for name in self.files if collide(name, path)}
@@ -377,7 +373,6 @@ def _is_unusual(path: str, entry: Entry) -> bool:
 
 
 def _is_file(path: str, entry: Entry, contents: ContentFile) -> bool:
-    """Return whether an entry is written as a file or a symlink."""
     if entry.mode is Mode.SUBMODULE or not can_write(path):
         return False
     return entry.mode is not Mode.SYMLINK or can_link(contents.read(entry.blob))

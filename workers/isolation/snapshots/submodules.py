@@ -36,7 +36,6 @@ class Declared:
 
 @lru_cache(maxsize=32)
 def read_declared(gitmodules: bytes) -> Mapping[str, Declared]:
-    """Return the submodules that a `.gitmodules` declares, by path; none if git can't read it."""
     try:
         listed = git(None, ["config", "--file=-", "--no-includes", "--null", "--list"], given=gitmodules)
     except GitFailed:

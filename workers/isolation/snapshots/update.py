@@ -49,7 +49,6 @@ class Move:
 
 
 def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
-    """Return the files after some edits."""
     files: dict[str, Entry | None] = {}
     for edit in edits:
         files[edit.path] = None

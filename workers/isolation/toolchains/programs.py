@@ -118,7 +118,6 @@ def find_secrets(folder: Path) -> Iterator[Path]:
 
 
 def interpreter_of(program: Path) -> str:
-    """Return the name or path of a script's interpreter; empty if the program is not a readable script."""
     try:
         with program.open("rb") as file:
             first = file.readline(512)

@@ -49,7 +49,6 @@ class SharedFile:
 
     @property
     def assignments(self) -> list[tuple[str, str]]:
-        """The names that the file sets, each with its value."""
         return [(match["name"], _value(match)) for match in _ASSIGNMENT.finditer(self._text)]
 
     @property

@@ -84,7 +84,6 @@ class Toolchains:
         return {**variables, **self.variables, "PATH": ":".join(dict.fromkeys(folders))}
 
     def home_files(self, home: str) -> Iterator[python_packages.HomeFile]:
-        """Yield the files that a sandbox's home begins with."""
         for path, text in self.settings_files.items():
             yield path, text.encode(), Mode.FILE
         if self.virtual_environment is not None:

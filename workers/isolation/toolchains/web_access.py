@@ -31,7 +31,6 @@ class WebAccess:
         return any(mirror.origin.address == origin.address for mirror in self.mirrors)
 
     def has_login(self, origin: WebOrigin) -> bool:
-        """Return whether the worker holds a login for a mirror on this server."""
         return any(mirror.authorization for mirror in self.mirrors if mirror.origin == origin)
 
     def authorization_for(self, method: str, origin: WebOrigin, target: str) -> str:

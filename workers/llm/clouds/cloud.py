@@ -25,7 +25,6 @@ class Platform(StrEnum):
 
     @property
     def is_aws(self) -> bool:
-        """Whether requests are signed with AWS credentials."""
         return self in (Platform.BEDROCK, Platform.MANTLE)
 
 
@@ -54,7 +53,6 @@ class Cloud(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Claude Code's `modelOverrides`: the cloud's name of a model, by Anthropic's."""
 
     def region_of(self, model: str) -> str:
-        """Return the region that serves a model."""
         return self.regions.get(model) or self.regions.get(model_key(model)) or self.region
 
     def address(self, region: str) -> str:

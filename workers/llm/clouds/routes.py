@@ -29,7 +29,6 @@ Fields = dict[str, msgspec.Raw]
 
 
 def has_own_routes(platform: Platform) -> bool:
-    """Return whether a cloud's paths and bodies differ from Anthropic's."""
     return platform in _PATHS
 
 

@@ -71,7 +71,6 @@ class AnthropicProvider(Provider):
 
 
 def messages_body(request: Call) -> dict[str, Any]:
-    """Return the arguments of a request."""
     marked = [{"type": "text", "text": request.system, "cache_control": {"type": "ephemeral"}}]
     form = {"type": "json_schema", "schema": request.json_schema}
     return {

@@ -2,7 +2,6 @@
 
 
 def context_window(provider: str, model: str) -> int | None:
-    """Return a model's context window in tokens; None if it is unknown."""
     from genai_prices.data_snapshot import get_snapshot  # only processes that call models need the data
 
     try:

@@ -106,7 +106,6 @@ def is_limit_too_high(error: object) -> bool:
 
 
 def explained(error: object) -> str:
-    """Extract the message from an error in any of the usual formats."""
     return "; ".join(_texts(error, 0))[:MAX_TEXT_CHARS]
 
 
@@ -140,7 +139,6 @@ def _texts(error: object, depth: int) -> Iterator[str]:
 
 
 def _names(error: object, depth: int = 0) -> Iterator[str]:
-    """Yield the fields that an error names as such."""
     match error:
         case str():
             for match in _IN_TEXT.finditer(error):

@@ -221,7 +221,6 @@ def server_name(provider: str, base_url: str, vendors: str) -> str:
 
 
 def supported_fields(request: Call, **fields: object) -> dict[str, Any]:
-    """Return the fields that have a value, and that the server supports."""
     return {k: v for k, v in fields.items() if v is not None and k not in request.left_out}
 
 

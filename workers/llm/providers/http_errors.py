@@ -99,7 +99,6 @@ def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> Ca
 
 
 def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> CallFailed:
-    """Convert a connection error to a failure."""
     is_sent = NEVER_SENT.isdisjoint(type(raised).__name__ for raised in (error, error.__cause__))
     if is_timeout:
         cause = "the connection timed out, or stalled for too long"
@@ -209,7 +208,6 @@ def requests_at_once(message: str) -> int | None:
 
 
 def body_failure(provider: str, body: object, key: str) -> CallFailed:
-    """Convert an error object inside a reply to a failure."""
     code, message = _code_and_message(body)
     failure = _BY_CODE.get(code, Failure.INTERRUPTED)
     if code.isdecimal() and 400 <= int(code) < 600:  # some servers put their status there

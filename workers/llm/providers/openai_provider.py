@@ -76,7 +76,6 @@ class OpenAIProvider(Provider):
 
 
 def responses_body(request: Call) -> dict[str, Any]:
-    """Return the arguments of a request to the Responses API."""
     form = {"type": "json_schema", "name": _SCHEMA_NAME, "schema": request.json_schema, "strict": True}
     return {
         "model": request.model,
@@ -94,7 +93,6 @@ def responses_body(request: Call) -> dict[str, Any]:
 
 
 def chat_body(request: Call) -> dict[str, Any]:
-    """Return the arguments of a request to the Chat Completions API."""
     form = {"name": _SCHEMA_NAME, "schema": request.json_schema, "strict": True}
     limit = next((name for name in LIMITS if name not in request.left_out), None)
     return {

@@ -203,7 +203,6 @@ def _number(counts: object, name: str) -> int:
 
 
 def _chars(delta: object) -> int:
-    """Return the length of the output in a part of a stream."""
     match delta:
         case str():
             return len(delta)

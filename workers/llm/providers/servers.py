@@ -182,7 +182,6 @@ def url_of(role: Role) -> str:
 
 
 def is_same_server(first: str, second: str) -> bool:
-    """Return whether two URLs have the same scheme, host and port."""
     try:
         return _origin(first) == _origin(second)
     except ValueError:
@@ -195,7 +194,6 @@ def _origin(url: str) -> tuple[str, str | None, int]:
 
 
 def key_headers(provider: str, key: str) -> Mapping[str, str]:
-    """Return the header that holds the key; none if there is no key."""
     if not key:
         return {}
     if provider == "anthropic":

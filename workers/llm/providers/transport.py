@@ -15,7 +15,6 @@ CONNECT_SECONDS = 10.0
 
 
 def timeout_of(idle_seconds: float | None) -> httpx2.Timeout:
-    """Return the timeouts of a connection that may be silent for `idle_seconds`."""
     return httpx2.Timeout(None, connect=CONNECT_SECONDS, read=idle_seconds)
 
 
@@ -45,7 +44,6 @@ def malformed(server: str, error: Exception) -> CallFailed:
 
 
 def json_in(response: httpx2.Response) -> object:
-    """Return the decoded body of an error response, or None if it is not JSON."""
     try:
         return decoding.from_json(response.content)
     except ValueError:
@@ -53,5 +51,4 @@ def json_in(response: httpx2.Response) -> object:
 
 
 def request_id_in(headers: httpx2.Headers) -> str:
-    """Return the server's id of a request, or an empty string."""
     return str(headers.get("x-request-id") or headers.get("request-id", ""))

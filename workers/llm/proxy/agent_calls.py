@@ -113,7 +113,6 @@ class AgentCalls:
 
     @property
     def in_flight(self) -> int:
-        """Requests that are being answered."""
         return len(self._running)
 
     @property

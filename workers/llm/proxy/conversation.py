@@ -64,13 +64,11 @@ class CountedRequest(msgspec.Struct, frozen=True, array_like=True):
 
     @classmethod
     def of(cls, parts: Sequence[RequestPart], tokens_in: int, cached_until: float = 0.0) -> "CountedRequest":
-        """Return the request that has these parts."""
         digests = tuple(part.digest for part in parts)
         return cls(digests, tokens_in, max(0, tokens_in - _bound(parts)), cached_until)
 
 
 def is_count_key(key: bytes) -> bool:
-    """Return whether a key of Redis holds a `CountedRequest`, under any prefix."""
     return key.startswith(b"{") and key.partition(b":")[2].startswith(f"{COUNTS}:".encode())
 
 
@@ -115,7 +113,6 @@ def _new_parts(parts: Sequence[RequestPart], known: CountedRequest) -> list[Requ
 
 
 def parts_of(document: Mapping[str, Any]) -> Sequence[RequestPart]:
-    """Split the body of a request into its parts."""
     return [
         *(_part(item, "system") for name in _SYSTEM for item in _listed(document.get(name))),
         *(_part(item, None) for item in _listed(document.get("tools"))),
@@ -157,7 +154,6 @@ def _part(content: object, role: str | None) -> RequestPart:
 
 
 def _role(content: object) -> str:
-    """Return the role of a message's author; empty if it has none."""
     match content:
         case {"role": str(role)}:
             return role

@@ -81,12 +81,10 @@ class ProxyRequest:
 
     @property
     def is_free(self) -> bool:
-        """Whether the request costs nothing."""
         return self.endpoint.reader is None
 
     @property
     def is_stream(self) -> bool:
-        """Whether the response is asked for as events."""
         return bool(self.document.get("stream")) or _STREAM in self.target
 
     @property
@@ -141,7 +139,6 @@ def reader_for(provider: str, sent: Forwarded) -> ReplyReader | None:
 
 
 def _endpoint(api: str, method: str, path: str) -> Endpoint | None:
-    """Return the endpoint at a path below the version."""
     route = path.rstrip("/")
     if method == "GET" and _MODEL.fullmatch(path):
         route = "/models"

@@ -41,7 +41,6 @@ class Models:
 
     @property
     def redact(self) -> Redactor:
-        """The redactor for responses to agents."""
         return self._chain.redact
 
     def provider_of(self, model: str) -> Provider:

@@ -31,7 +31,6 @@ class HttpReceiver(Receiver):
 
     @property
     def has_begun(self) -> bool:
-        """Whether a part of the response was sent."""
         return self._response is not None
 
     @override

@@ -61,7 +61,6 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
 
 
 def not_found(api: str, reason: str) -> ErrorAnswer:
-    """Return the error for a request that is not forwarded."""
     return _refusal(api, 404, "not_found_error", reason)
 
 
@@ -77,7 +76,6 @@ def _wait(seconds: float | None) -> Mapping[str, str]:
 def _refusal(
     api: str, status: int, kind: str, reason: str, headers: Mapping[str, str] = MappingProxyType({})
 ) -> ErrorAnswer:
-    """Build an error in the API's format."""
     error = {"type": kind, "message": reason}
     body: Mapping[str, object] = {"error": {**error, "code": kind, "param": None}}
     if api == "anthropic":

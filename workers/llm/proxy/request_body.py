@@ -50,7 +50,6 @@ def _limit_fields(body: bytes, names: tuple[str, ...], tokens: int) -> dict[str,
 
 
 def with_fields(body: bytes, fields: Mapping[str, object]) -> bytes:
-    """Return a JSON object with more fields. The others stay as they are."""
     return (
         msgspec.json.encode({**decoding.from_json(body, type=dict[str, msgspec.Raw]), **fields})
         if fields

@@ -248,7 +248,6 @@ class ForwardingProvider(Provider):
             raise
 
     async def _refused(self, response: httpx2.Response) -> CallFailed:
-        """Convert a response with an error status to a failure."""
         content = await response.aread()
         if response.is_redirect:
             cause = "it redirects to another address. Correct base_url"

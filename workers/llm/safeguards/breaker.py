@@ -73,7 +73,6 @@ class CircuitOpen(ModelUnavailable):
 
 
 def failures_of(state: BreakerState) -> str:
-    """Return what has failed, and how often in a row."""
     cause = state.cause or "its calls failed"
     return f"{cause}, {state.failures} times in a row" if state.failures > 1 else cause
 
@@ -85,7 +84,6 @@ MAX_CAUSE_CHARS = 200
 
 
 def circuit(state: BreakerState | None, now: float, limits: BreakerLimits) -> Circuit:
-    """Return the breaker's current state."""
     if state is None or state.opened_at is None:
         return Circuit.CLOSED
     if now < state.opened_at + limits.open_seconds:
@@ -134,7 +132,6 @@ def after_call(
 
 
 def after_cancel(state: BreakerState | None, began: float) -> BreakerState:
-    """Return the state after a call that started at `began` was cancelled."""
     state = state or BreakerState()
     return state if _is_late(state, began) else msgspec.structs.replace(state, probe_until=0.0)
 

@@ -303,7 +303,6 @@ class BudgetMeter(Meter):
             self._has_begun = True
 
     async def keep(self) -> None:
-        """Renew the hold until this is cancelled."""
         while True:
             await asyncio.sleep(RENEW_SECONDS)
             await self._budgets.renew(self._held, self._estimate(), is_logged=self._has_begun)

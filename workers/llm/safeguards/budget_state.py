@@ -130,7 +130,6 @@ def _lease_end(now: float, ms: int) -> float:
 def renew(
     state: BudgetState | None, now: float, call_id: str, estimate: Amounts | None = None
 ) -> tuple[BudgetState, None]:
-    """Keep the hold of a running call for one more lease."""
     state = _seen(state, now)
     if (hold := state.held.get(call_id)) is None:
         return state, None
@@ -200,5 +199,4 @@ def end_reading(
 
 
 def _seen(state: BudgetState | None, now: float) -> BudgetState:
-    """Return the state as of `now`."""
     return LOST if state is None or 0 < state.reading_until <= now else state

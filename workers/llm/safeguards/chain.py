@@ -223,7 +223,6 @@ class Chain:
             )
 
     def _waited(self, model: str) -> Callable[[float], None]:
-        """Return the callback that records how long a call waits for the rate limiter."""
         seconds = self.metrics.line_seconds.labels(model)
 
         def waited(wait: float) -> None:
@@ -245,7 +244,6 @@ class Chain:
             await sleep_unless(stop, WATCH_SECONDS)
 
     def _replies(self, role: Role) -> ReplyStore:
-        """Return the store of a role's replies."""
         ttl = int(role.options.get("reply_ttl_seconds", TTL_SECONDS))
         return RedisReplies(self.redis, self.prefix, ttl)
 
@@ -271,7 +269,6 @@ class Chain:
 
 
 def breaker_limits(role: Role) -> BreakerLimits:
-    """Return the limits at which the breaker of a role's model opens."""
     return BreakerLimits(
         int(role.options.get("breaker_failures", FAILURES)),
         float(role.options.get("breaker_seconds", OPEN_SECONDS)),

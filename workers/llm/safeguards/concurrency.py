@@ -74,7 +74,6 @@ def enter(
 
 
 def renew(state: RunningRequests | None, now: float, call: str) -> tuple[RunningRequests, None]:
-    """Keep a place for one more lease."""
     state = state or RunningRequests()
     if call not in state.leases:
         return state, None
@@ -160,7 +159,6 @@ class ConcurrentProvider(Provider):
 
     @asynccontextmanager
     async def _renewed(self, call: str) -> AsyncIterator[None]:
-        """Renew the lease while the call runs."""
 
         async def renewing() -> None:
             while True:

@@ -102,7 +102,6 @@ def _next(due: float, now: float, cost: float) -> tuple[float, float]:
 def adapt_rate(
     state: LineState | None, now: float, *, limited: bool, retry_after: float | None
 ) -> tuple[LineState, None]:
-    """Return the state after a call's outcome."""
     state = state or LineState()
     if not limited:
         return msgspec.structs.replace(state, share=min(1.0, state.share + INCREASE)), None

@@ -43,9 +43,7 @@ if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('DEL', KEYS[1]) end
 class ReplyStore(Protocol):
     """Stores replies, and the leases on prompts. Every method may raise Unavailable."""
 
-    async def get(self, prompt: str) -> Reply | None:
-        """Return the reply to a prompt, if it is kept."""
-        ...
+    async def get(self, prompt: str) -> Reply | None: ...
 
     async def put(self, prompt: str, reply: Reply) -> None: ...
 
@@ -53,13 +51,9 @@ class ReplyStore(Protocol):
         """Take the lease on a prompt. Return False if it is already held."""
         ...
 
-    async def renew(self, prompt: str, holder: str) -> None:
-        """Renew the lease on a prompt, if it is still held."""
-        ...
+    async def renew(self, prompt: str, holder: str) -> None: ...
 
-    async def release(self, prompt: str, holder: str) -> None:
-        """Release the lease on a prompt."""
-        ...
+    async def release(self, prompt: str, holder: str) -> None: ...
 
 
 class RedisReplies(ReplyStore):
@@ -179,7 +173,6 @@ class RecordedProvider(Provider):
 
     @asynccontextmanager
     async def _held(self, prompt: str, holder: str) -> AsyncIterator[None]:
-        """Renew the lease while the call runs."""
 
         async def renew() -> None:
             while True:

@@ -62,9 +62,7 @@ class AtomicMap(Protocol[S]):
         """
         ...
 
-    async def look(self, name: str) -> S | None:
-        """Return the current value under a name."""
-        ...
+    async def look(self, name: str) -> S | None: ...
 
 
 class LocalAtomicMap(AtomicMap[S]):

@@ -72,7 +72,6 @@ class WatchedProvider(Provider):
 
 
 def _server(base_url: str) -> Attributes:
-    """Return the span attributes of a server's address."""
     url = urlsplit(base_url)
     if not url.hostname:
         return {}
@@ -85,7 +84,6 @@ def _kind_of(error: BaseException) -> str:
 
 
 def _asked(provider: str, request: Call) -> Attributes:
-    """Return the span attributes of a request, without its text."""
     asked: dict[str, str | int | float] = {
         "gen_ai.operation.name": "chat",
         "gen_ai.provider.name": provider,
@@ -101,7 +99,6 @@ def _asked(provider: str, request: Call) -> Attributes:
 
 
 def _answered(reply: Reply) -> Attributes:
-    """Return the span attributes of a reply, without its text."""
     return {
         "gen_ai.response.finish_reasons": [_FINISH[reply.stop]],
         "gen_ai.usage.input_tokens": reply.usage.tokens_in,

@@ -21,7 +21,6 @@ USUAL_AGENT_SECONDS = 600.0
 
 
 def cost_of(tokens: Tokens, price: Price | None) -> Amounts:
-    """Return what some tokens take of a budget."""
     return Amounts(nano_usd=price.nano_usd(tokens) if price else 0, tokens=tokens.into + tokens.out)
 
 
@@ -63,12 +62,10 @@ def fitted(request: Call, price: Price | None, held: Amounts) -> Call:
 
 
 def covers(held: Amounts, cost: Amounts) -> bool:
-    """Return whether a hold has the money and the tokens for a cost."""
     return cost.nano_usd <= held.nano_usd and cost.tokens <= held.tokens
 
 
 def most_input(request: Call) -> int:
-    """Return the most input tokens that a server can count for a request."""
     if request.forwarded is not None:
         return request.forwarded.max_tokens_in
     texts = [request.system, *(message.content for message in request.messages)]

@@ -53,7 +53,6 @@ def core(syntax: Syntax, node: Node) -> Node:
 
 
 def field(node: Node, *names: str) -> bytes:
-    """Return the text of the first of these fields that a node has."""
     child = next(filter(None, map(node.child_by_field_name, names)), None)
     return (child.text or b"") if child else b""
 
@@ -65,7 +64,6 @@ def ancestors(node: Node) -> Iterator[Node]:
 
 
 def class_header(body: Node) -> bytes:
-    """Return the decorators and base classes of the Python class that has this body."""
     owner = body.parent
     if owner is None or owner.type != "class_definition" or owner.parent is None:
         return b""
@@ -128,7 +126,6 @@ def _default_kind(syntax: Syntax, parent: Node) -> ItemKind:
 
 
 def _assigned_kind(syntax: Syntax, block: Node) -> ItemKind:
-    """Return the kind of an assignment to a plain name in a block."""
     if _ORDERED_CLASS.search(class_header(block)):
         return ItemKind.PARAMETER
     is_local = any(ancestor.type in syntax.functions for ancestor in ancestors(block))

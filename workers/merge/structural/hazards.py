@@ -111,7 +111,6 @@ def _is_label(node: Node) -> bool:
 
 
 def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes | None]]:
-    """Return the assignments among some nodes, by the variable that they set."""
     assignments: dict[bytes, set[bytes | None]] = {}
     for node in nodes:
         if node.type in syntax.assignments and not _prepares_error(node):

@@ -87,7 +87,6 @@ class Slot(NamedTuple):
 
     @property
     def item(self) -> Item:
-        """The item of a side that has one."""
         item = self.ours or self.theirs
         assert item is not None, "a deleted item gets no slot"
         return item

@@ -222,7 +222,6 @@ class TreeMerge:
                 raise Unmergeable(f"one side indents {items[BASE]}, and the other changes it")
 
     def _line_break(self, item: Item, side: int) -> bytes:
-        """Return the white space that starts a new line in the column of an item."""
         source = self._sources[side]
         return self._newline + re.sub(
             rb"\S", b" ", source[source.rfind(b"\n", 0, item.start) + 1 : item.start]

@@ -159,7 +159,6 @@ def _is_release(item: Item) -> bool:
 
 
 def _releases(items: Sequence[Item]) -> Iterator[bytes]:
-    """Yield the heading of each item's release."""
     release = b""
     for item in items:
         release = item.text if _is_release(item) else release

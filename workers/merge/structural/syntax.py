@@ -29,7 +29,6 @@ _PARAGRAPHS = re.compile(rb".*\S(?=[ \t\r]*\n[ \t\r]*\n)", re.DOTALL)
 
 
 def parse(syntax: Syntax, source: bytes) -> Node | None:
-    """Return the root of a file's syntax tree, or None if it has errors."""
     parser, deadline = Parser(Language(syntax.load())), time.thread_time() + MAX_PARSE_SECONDS
 
     def read(offset: int, _: object) -> bytes:

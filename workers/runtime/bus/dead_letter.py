@@ -65,7 +65,6 @@ class SkipMarks:
 
 
 async def skipped_points(bus: Bus, dead_letters: str) -> set[tuple[str, int, int]]:
-    """Return all (topic, partition, offset) that operators have skipped."""
     return await SkipMarks(bus, dead_letters).read()
 
 

@@ -44,7 +44,6 @@ class ReadAhead(Generic[R]):
         self._is_folding = False
 
     def peek(self, records: Iterable[Record]) -> Iterator[R]:
-        """Yield the values of the records that can be decoded."""
         if self._is_folding:  # a new batch: drop what a stopped partition has left of the last one
             self._values, self._is_folding = {}, False
         for record in records:

@@ -65,7 +65,6 @@ def trace_of(context: Headers) -> bytes:
 
 
 def _read(headers: Headers) -> Context:
-    """Return the context in the headers, or the empty one if they hold none."""
     trace_headers = {name: headers[name] for name in (TRACEPARENT, TRACESTATE) if name in headers}
     return _W3C.extract(
         {
@@ -128,7 +127,6 @@ class Tracing:
         return _span(self._tracer, name, None, kind, attributes, error_of=error_of)
 
     def event(self, name: str, attributes: Attributes) -> None:
-        """Add an event to the current span."""
         if self._tracer is not None:
             get_current_span().add_event(name, attributes)
 

@@ -42,7 +42,6 @@ class Committer:
         self.touch(delivery.record.partition)
 
     def touch(self, partition: int) -> None:
-        """Note that the offsets of a partition have moved."""
         self._moved.add(partition)
         self._something.set()
 

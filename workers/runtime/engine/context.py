@@ -37,5 +37,4 @@ class EngineContext:
         )
 
     def garbage(self, record: Record, why: Undecodable) -> Outgoing:
-        """Return the dead letter of a record that no version can read."""
         return self.dead_letter(record, str(why.flaw), why.detail)

@@ -56,13 +56,11 @@ class Attempt:
         return self.crashes >= SUSPECT_CRASHES or self.deaths > 0
 
     def after_crash(self) -> "Attempt":
-        """Return the attempt after the death of the process that had started it."""
         if self.alone:
             return Attempt(self.crashes, self.deaths + 1)
         return Attempt(self.crashes + 1, self.deaths)
 
     def in_flight(self, *, alone: bool) -> "Attempt":
-        """Return the same attempt, marked as in flight alone or not."""
         return replace(self, alone=alone)
 
 
@@ -76,9 +74,7 @@ class Attempts(Protocol):
         """Record first starts. Starts that are already recorded are left unchanged, and returned."""
         ...
 
-    async def note(self, at: At, attempt: Attempt) -> None:
-        """Overwrite a recorded start."""
-        ...
+    async def note(self, at: At, attempt: Attempt) -> None: ...
 
     async def forget_starts(self, done: Sequence[At]) -> None:
         """Forget the starts of tasks that are done, or were ended on purpose."""

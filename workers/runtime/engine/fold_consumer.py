@@ -23,9 +23,7 @@ class Observer(Protocol[Followed]):
         partition was assigned."""
         ...
 
-    def revoked(self, partition: int) -> None:
-        """Forget a partition that this process no longer owns."""
-        ...
+    def revoked(self, partition: int) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -278,7 +278,6 @@ class FoldEngine(Generic[S]):
         self._metrics.lag.set(sum((await consumer.lag()).values()))
 
     async def _report_waits(self, partition: Partition, batch: Batch[S]) -> None:
-        """Report waits that have run out, of states that no record of this turn was about."""
         now = self._now()
         late = [
             key

@@ -43,7 +43,6 @@ class Partition:
     """Keys of waiting states that the observer is still to be given; None: the partition is not live yet."""
 
     def take_over(self, name: str, value: bytes) -> None:
-        """Load a field that the last owner has stored."""
         if name.startswith(DUE):
             self.due[name.removeprefix(DUE)] = int(value)
         elif name.startswith(SENT):

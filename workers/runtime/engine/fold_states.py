@@ -82,7 +82,6 @@ class FoldStates(Generic[S]):
                 lagging.live_from = min(lagging.live_from, lagging.end)
 
     def forget(self, number: int) -> None:
-        """Drop the cached states of a partition, also the observer's."""
         self._cache.forget(number)
         if self._observer is not None:
             self._observer.revoked(number)
@@ -156,7 +155,6 @@ class FoldStates(Generic[S]):
             await self._observer.stored(changed)
 
     def _changes(self, number: int, batch: Batch[S]) -> Mapping[str, bytes | None]:
-        """Return the stored fields that a batch changes."""
         partition = self.partitions[number]
         changes: dict[str, bytes | None] = {}
         for key, state in batch.states.items():

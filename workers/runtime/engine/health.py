@@ -45,7 +45,6 @@ class Health:
         self.stopped.clear()
 
     def interrupted(self, why: str) -> None:
-        """Note that the engine lost its partitions or a service, and is restarted."""
         self.interruption, self.interrupted_at = why, self.clock()
         self.turned(progressed=False, behind=True)
 
@@ -65,11 +64,9 @@ class Health:
 
     @property
     def is_hanging(self) -> bool:
-        """Whether the loop runs and has not turned within its limit."""
         return not self.failure and self.clock() - self.turned_at > self.turn_limit
 
     def problems(self) -> tuple[str, ...]:
-        """Return why the engine is not healthy; empty if it is."""
         stopped = (f"{at.topic}/{at.partition} is stopped: {why}" for at, why in self.stopped.items())
         return (*stopped, *self.stall_reasons())
 

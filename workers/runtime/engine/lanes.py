@@ -36,7 +36,6 @@ class Assignment:
     """The keys whose task an earlier owner still runs; None until that is known."""
 
     def is_free(self, key: str) -> bool:
-        """Whether no earlier owner runs a task of this key."""
         return self.leased is not None and key not in self.leased
 
 
@@ -197,7 +196,6 @@ class Lanes:
         self._put_back(lane, delivery)
 
     def again(self, lane: Lane, until: float) -> None:
-        """Block a lane until the time at which its task is retried."""
         delivery = self._release(lane)
         lane.blocked_until = until
         self.blocked += 1
@@ -206,7 +204,6 @@ class Lanes:
         self._put_back(lane, delivery)
 
     def unblock(self, now: float) -> None:
-        """Unblock the keys whose retry is due."""
         while self._blocked and self._blocked[0][0] <= now:
             until, _, lane = heapq.heappop(self._blocked)
             if lane.blocked_until == until:
@@ -229,7 +226,6 @@ class Lanes:
 
     @property
     def unblocks_at(self) -> float | None:
-        """When the next retry is due."""
         return self._blocked[0][0] if self._blocked else None
 
     def clear(self, partitions: Collection[int]) -> list[Delivery]:
@@ -260,7 +256,6 @@ class Lanes:
         return cleared
 
     def in_flight(self, partitions: Collection[int] | None = None) -> Iterator[Lane]:
-        """Yield the lanes whose task runs, of these partitions or of all."""
         for lane in list(self._lanes.values()):
             if lane.running is not None and (partitions is None or lane.key[0] in partitions):
                 yield lane
@@ -295,7 +290,6 @@ class Lanes:
         self.blocked -= 1
 
     def _queue(self, lane: Lane, *, is_first: bool = False) -> None:
-        """Put a lane in line, if it is free and has work."""
         if lane.running is not None or lane.blocked_until is not None or lane.is_queued:
             return
         if not lane.waiting:

@@ -277,7 +277,6 @@ class PoolEngine:
         self._start()
 
     def _use_free_slot(self, ended: Delivery) -> None:
-        """Start the next task at once: it need not wait for the next turn."""
         self._start()
         if self._sharing:
             self._sharing.note_end()
@@ -315,7 +314,6 @@ class PoolEngine:
         self._context.health.turned(progressed=progressed or is_at_work, behind=len(lanes) > 0)
 
     async def _try_skips(self, consumer: Consumer) -> None:
-        """Resume after records that an operator has skipped."""
         for at, offset in (await self._stops.skipped()).items():
             assignment = self._assigned[at.partition]
             assignment.stopped_at = None

@@ -135,7 +135,6 @@ class PoolRebalances(RebalanceListener):
         await self._starter.take_back(waiting)
 
     def _unleased(self, partitions: Sequence[int]) -> list[Lane]:
-        """Return the lanes of these partitions whose task in flight has no lease."""
         return [
             lane for lane in self._lanes.in_flight(partitions) if lane.running and not lane.running.is_leased
         ]

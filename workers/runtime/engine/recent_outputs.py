@@ -41,7 +41,6 @@ class RecentOutputs:
         return [f"{PREFIX}{number}" for number, _, _ in self._kept]
 
     def take_over(self, field: str, value: bytes) -> None:
-        """Load a field that another process has stored."""
         kept = int(field.removeprefix(PREFIX)), _DECODER.decode(value).at, len(value)
         self._kept = deque(sorted((*self._kept, kept)))
         self._bytes += len(value)

@@ -63,7 +63,6 @@ class Starter:
             self._noting.result()
 
     async def stop(self) -> None:
-        """Begin nothing more."""
         self._is_stopped = True
         if self._noting is not None:
             self._noting.cancel()

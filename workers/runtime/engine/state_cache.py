@@ -22,6 +22,5 @@ class StateCache(LRUCache[tuple[int, str], S]):
             del self[name]
 
     def shrink(self) -> None:
-        """Evict the least recently used states until both limits hold."""
         while self and (len(self) > self._count or self.currsize > self._size):
             self.popitem()

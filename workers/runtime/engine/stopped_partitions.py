@@ -29,7 +29,6 @@ class Stops:
         return len(self._offsets)
 
     def add(self, at: TopicPartition, offset: int, why: Undecodable) -> None:
-        """Note and log that a partition is stopped at this record."""
         reason = (
             f"offset {offset}: {why}. Upgrade codeconvoy, or skip it everywhere with "
             f"`convoy dlq skip {at.topic} {at.partition} {offset}`"
@@ -40,7 +39,6 @@ class Stops:
         logger.error("partition %s/%s is stopped at %s", at.topic, at.partition, reason)
 
     def forget(self, at: TopicPartition) -> None:
-        """Forget the stop of a partition that resumes, or has another owner."""
         self._offsets.pop(at, None)
         self.unskipped.discard(at)
         self._health.stopped.pop(at, None)

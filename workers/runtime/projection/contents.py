@@ -33,9 +33,7 @@ Blobs = Mapping[str, bytes]
 class BlobCache(Protocol):
     """Keeps contents. It may lose them at any moment."""
 
-    async def get(self, workspace: str, blobs: Sequence[str]) -> Blobs:
-        """Return those of the contents that are cached."""
-        ...
+    async def get(self, workspace: str, blobs: Sequence[str]) -> Blobs: ...
 
     async def put(self, workspace: str, contents: Blobs, seconds: int = KEEP_SECONDS) -> None:
         """Keep these contents for `seconds`, or longer if they are read."""
@@ -121,7 +119,6 @@ class Contents:
 
 
 def contents_of(record: ProposalRecord) -> Iterable[tuple[str, bytes]]:
-    """Return the contents that a record holds, by blob id."""
     proposed = record.payload
     if isinstance(proposed, Proposed):
         for edit in proposed.edits:

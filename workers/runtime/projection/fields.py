@@ -38,7 +38,6 @@ def version_field(workspace: str, path: str, number: int) -> str:
 
 
 def results_field(task_id: str) -> str:
-    """Return the name of the field that holds the offsets of a task's results."""
     return f"t:{task_id}"
 
 
@@ -47,12 +46,10 @@ def change_in(raw: bytes) -> Change:
 
 
 def version_in(raw: bytes) -> File:
-    """Decode the field of an earlier version of a path."""
     return _FILES.decode(raw)
 
 
 def results_in(raw: bytes | None) -> Stored:
-    """Decode the field with the offsets of a task's results."""
     return _STORED.decode(raw) if raw is not None else Stored()
 
 

@@ -68,12 +68,10 @@ def ledger_in(raw: bytes | None) -> Ledger:
 
 
 def imported_field(job_id: str) -> str:
-    """Return the name of the field that holds what a job's import has answered."""
     return _field(_PART, job_id, "imported")
 
 
 def imported_in(raw: bytes | None) -> Imported | None:
-    """Decode the import's field. Return None if the repository was not read yet."""
     return decoding.from_msgpack(raw, type=Imported | None) if raw is not None else None
 
 
@@ -86,7 +84,6 @@ def messages_in(raw: bytes | None) -> tuple[UserMessage, ...]:
 
 
 def key_of(field: str) -> str:
-    """Return the id of the job that a field is about."""
     return field.partition(":")[2].partition("\x1f")[0]
 
 

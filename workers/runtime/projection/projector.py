@@ -132,7 +132,6 @@ class WorkspaceProjector(Silent[ProjectedWorkspace]):
 
 
 def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change | None:
-    """Return the change that a record has become; None if it has not landed, or has changed nothing."""
     proposed = record.payload
     if not verdict.changed or verdict.answer is None or not isinstance(proposed, Proposed):
         return None

@@ -22,12 +22,10 @@ class RecordReader:
     topics: Topics
 
     async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:
-        """Return the record of a workspace at this offset; None if it is not on the log any more."""
         record = await self._read(self.topics.proposals, workspace, offset)
         return decoded(self.codec, record, ProposalRecord) if record is not None else None
 
     async def result(self, task_id: str, offset: int) -> StoredResult | None:
-        """Return the result of a task at this offset; None if it is not on the log any more."""
         record = await self._read(self.topics.results, task_id, offset)
         return decoded(self.codec, record, StoredResult) if record is not None else None
 

@@ -84,12 +84,10 @@ def file_field(workspace: str, path: str) -> str:
 
 
 def round_field(workspace: str, task_id: str) -> str:
-    """Return the name of the field of a task's latest round."""
     return f"r:{workspace}:{task_id}"
 
 
 def job_field(workspace: str, job_id: str) -> str:
-    """Return the name of the field of a job's end."""
     return f"e:{workspace}:{job_id}"
 
 
@@ -106,7 +104,6 @@ def round_in(raw: bytes | None) -> Round:
 
 
 def job_in(raw: bytes | None) -> JobEnd:
-    """Return how far the end of a job has come, by its field."""
     return _JOBS.decode(raw) if raw is not None else OPEN
 
 
@@ -187,7 +184,6 @@ async def load(
 
 
 def _missing(part: _Part, known: Workspace | None, needs: Sequence[RequiredKeys]) -> list[str]:
-    """Return the keys of one of its maps that the workspace lacks."""
     there = getattr(known, part.name) if known is not None else {}
     return sorted({key for need in needs for key in getattr(need, part.name) if key not in there})
 

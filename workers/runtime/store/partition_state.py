@@ -139,11 +139,9 @@ class RedisStore(StateStore):
         self._switch, self._put = redis.register_script(_SWITCH), redis.register_script(_PUT)
 
     def key(self, partition: int, shadow: bool = False) -> str:
-        """Return the Redis key of a partition's hash; a rebuild writes to its shadow, in the same slot."""
         return state_key(self._prefix, self._name, partition) + (":shadow" if shadow else "")
 
     def shadow(self) -> "RedisStore":
-        """Return the same store, writing to the shadow hashes."""
         return _ShadowStore(self._redis, self._prefix, self._name)
 
     @override

@@ -90,7 +90,6 @@ def notices_of(undoings: Iterable[Undoing]) -> set[Notice]:
 
 
 def overlaps_of(undoings: Iterable[Undoing], changes: Sequence[Change], *, is_undone: bool) -> list[Overlap]:
-    """Describe these files for the job's user."""
     titles = {change.number: (change.summary or change.role)[:MAX_CAUSE_CHARS] for change in changes}
     return [
         Overlap(
@@ -104,7 +103,6 @@ def overlaps_of(undoings: Iterable[Undoing], changes: Sequence[Change], *, is_un
 def with_overlaps(
     proposed: Proposed, task: Task, began: int, notices: Iterable[Notice], overlaps: Iterable[Overlap]
 ) -> Proposed:
-    """Record in a proposal how it relates to concurrent work."""
     ordered = tuple(sorted(notices, key=lambda notice: (notice.change, notice.path)))
     proposed = replace(proposed, began=began, notices=ordered, authors=task_ids(task))
     kept = sorted(dict.fromkeys(overlaps), key=lambda overlap: not overlap.is_undone)[:MAX_OVERLAPS]

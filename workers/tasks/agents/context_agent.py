@@ -185,7 +185,6 @@ class _Watch:
 
 
 def has_moved(context: Context, changes: Sequence[Change]) -> bool:
-    """Return whether others have changed a file since the agent was shown it."""
     others = [change for change in changes if change.task_id != context.task.task_id]
     now = {path: after for change in others for path, _, after in change.files}
     shown = (context.file, *context.others)

@@ -55,12 +55,10 @@ class ContextReader:
         return Context(shown, main, base, tuple(others.values()), snapshot=snapshot, change=held.change)
 
     async def _as_of(self, workspace: str, path: str, change: int) -> SeenFile:
-        """Read a file as it was after a change."""
         (filled,) = await self.files.fill(workspace, [await self.files.version(workspace, path, change)])
         return filled
 
     async def _read_earlier_work(self, task: Task, paths: Sequence[str]) -> EarlierWork | None:
-        """Read the task's earlier proposal. Return None if it had no edits, or was erased."""
         if task.former is None:
             return None
         record = await self.records.proposal(task.workspace, task.former.proposal)
@@ -87,7 +85,6 @@ class ContextReader:
 
 
 def reviewer_context(task: Task, held: HeldChange) -> Context:
-    """Return the context in which an agent votes on a held proposal."""
     base, main = _main_file(held.change)
     return Context(task, main, base, held.change.after, snapshot=held.reference.snapshot, change=held.change)
 
@@ -121,7 +118,6 @@ def _edited_files(proposed: Proposed, shown: Mapping[str, SeenFile]) -> Mapping[
 
 
 def moved_since(task: Task, changes: Sequence[Change]) -> Mapping[str, tuple[Intent, ...]]:
-    """Return the intents of other tasks' changes, by path."""
     moved: dict[str, tuple[Intent, ...]] = {}
     for change in changes:
         if change.task_id != task.task_id:

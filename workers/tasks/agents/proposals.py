@@ -55,7 +55,6 @@ def proposal_of(
 
 
 def edit_of(task: Task, change: FileChange, found_at: int) -> Edit:
-    """Return the edit of one file, whose earlier content is at the offset `found_at`."""
     before, after = change.before, change.after
     return Edit(
         path=change.path,
@@ -95,7 +94,6 @@ def expect(kind: type[A], answer: Answer, task: Task) -> A:
 
 
 def result_of_review(work: ReviewWork, vote: Vote) -> Reviewed:
-    """Return the result of a review, with its comments cut to the limits."""
     comments = tuple(comment[:MAX_COMMENT_CHARS] for comment in vote.comments[:MAX_COMMENTS])
     return Reviewed(approved=vote.approved, lens=work.lens, comments=comments, held=work.held)
 

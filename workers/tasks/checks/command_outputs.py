@@ -37,7 +37,6 @@ class CommandOutputs:
 
     @asynccontextmanager
     async def recording(self, task: Task) -> AsyncIterator[CommandLog]:
-        """Open the log of a round, and store it however the round ends."""
         clock = asyncio.get_running_loop().time
         ends = clock() + task.deadline_seconds
         log, seconds = CommandLog(on_prepare=partial(self._report_prepare, task)), STORE_SECONDS

@@ -69,7 +69,6 @@ class SandboxTasks:
         await self._cleaning
 
     def recording(self, task: Task) -> AbstractAsyncContextManager[CommandLog]:
-        """Open the log of a task's round."""
         return self._outputs.recording(task) if self._outputs else nullcontext(CommandLog())
 
     def propose(self, task: Task, snapshot: int, result: Result, reads: tuple[str, ...] = ()) -> Proposed:
@@ -158,7 +157,6 @@ class SandboxTasks:
         return with_edits(tree, [file_change(edit, tree) for edit in proposed.edits])
 
     async def _base(self, task: Task, test: bytes) -> SnapshotTree:
-        """Return the base commit with the test file added."""
         return (await self._snapshots.read(task.workspace, 0)).with_file(task.path, test)
 
 

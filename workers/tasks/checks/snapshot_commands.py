@@ -78,7 +78,6 @@ class SnapshotCommands:
     """Commands run as in a fresh clone: `prepare` runs again, and nothing is reused but downloads."""
 
     def with_setup(self, **changes: Any) -> Self:
-        """Return a copy in which some fields of the setup are replaced."""
         return replace(self, setup=replace(self.setup, **changes))
 
     async def prepare(self, tree: SnapshotTree) -> Prepared | None:
@@ -242,7 +241,6 @@ def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
 
 
 def _limits_on(tree: SnapshotTree, seconds: float) -> Limits:
-    """Return the limits of a command that runs on a copy of these files."""
     return replace(
         FOR_CHECKOUTS,
         wall_seconds=seconds,

@@ -52,7 +52,6 @@ async def judge_answer(context: Context, proposed: Proposed, check: ProjectCheck
 
 
 def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Proposed:
-    """Return a proposal with what its files show, and with its author's reason."""
     early = () if proposed.terms.has_failed_check else judgement.digests
     weakened = for_record(judgement.findings, reason)
     return replace(proposed, weakened=weakened, reason=reason, early_test_edits=early)

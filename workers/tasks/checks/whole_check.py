@@ -68,7 +68,6 @@ async def run_check(
 
 
 def cannot_start(command: str, outcome: CommandOutcome) -> bool:
-    """Return whether a command has failed because a program that it needs is missing."""
     if outcome.status is not CheckOutcome.FAILED or outcome.tests_passed:
         return False
     return not diagnose_check(command, outcome.exit_code, outcome.output).has_started

@@ -59,7 +59,6 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
 
 
 def _describe_ref(remote: PullRequestRemote, ref: str) -> str:
-    """Describe how the ref of a clone differs from the base branch."""
     if not remote.is_local or remote.source.commit == remote.base_tip:
         return ""
     if remote.newest_source.commit == remote.base_tip:

@@ -189,7 +189,6 @@ async def _select(
 async def _links(
     access: WorkspaceAccess, view: WorkspaceView, source: Source, files: Files
 ) -> dict[str, str]:
-    """Return the target of each symbolic link."""
     paths = [path for path, entry in files.items() if entry.mode is Mode.SYMLINK and is_utf8(path)]
     seen = (await access.workspaces.snapshot(view.name, paths, view.changes)).files
     return {

@@ -24,7 +24,6 @@ from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
 
 def link_of(view: WorkspaceView) -> PullRequestLink:
-    """Return what a workspace has pushed so far."""
     return (view.published.pull_request if view.published else None) or PullRequestLink()
 
 

@@ -147,7 +147,6 @@ def _is_squashed(view: WorkspaceView, change: int, cache: Path) -> bool:
 
 
 async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:
-    """Propose a part, and wait until it has landed."""
     # Named by its files: if the task comes again, fewer are left, and another part is another proposal.
     part_id = ids.derived("revert", task.task_id, task.round, *(edit.path for edit in part.edits))
     answer = await access.writer.answer(access.writer.further(task, part_id, part), MERGE_SECONDS)

@@ -83,7 +83,6 @@ class WorkspaceAccess:
         return await self.lineage(view, source, known.change if known and known.commit in source.repo else 0)
 
     async def attributes(self, source: Source, workspace: str, paths: Iterable[str]) -> Attributes:
-        """Read the workspace's `.gitattributes` files that apply to these paths."""
         seen = (await self.workspaces.snapshot(workspace, names_above(filter(is_utf8, paths)))).files
         entries = {path: file.entry for path, file in seen.items() if file.entry}
         files = [seen[path] for path in attribute_files(entries)]
@@ -214,7 +213,6 @@ def _reason(answer: Answer | None) -> str:
 
 
 def files_after(base: Files, changes: Sequence[Change]) -> dict[str, Entry]:
-    """Return the files of a workspace, from those of its base and all changes since."""
     files = dict(base)
     for change in changes:
         for path, _, after in change.files:

@@ -96,7 +96,6 @@ class MergeTasks(Executor):
         return msgspec.structs.replace(result, keeps_own_lines=is_same)
 
     async def _unite(self, workspace: str, merged: MergedTree) -> MergedTree:
-        """Merge the files for which the workspace's `.gitattributes` set `merge=union`."""
         names = names_above(clash.path for clash in merged.clashes)
         read = (await self._files.snapshot(workspace, names)).files.values()
         with Attributes({file.path: file.content for file in read if file.content is not None}) as attributes:

@@ -51,7 +51,6 @@ async def read_sides(files: FileReader, workspace: str, proposed: Proposed, afte
 async def _contents(
     files: FileReader, workspace: str, proposed: Proposed, others: Sequence[SeenFile], blobs: Collection[str]
 ) -> Mapping[str, bytes]:
-    """Return the contents of these blobs, which are the proposal's or others'."""
     held = {
         edit.result.blob: edit.content
         for edit in proposed.edits

@@ -47,7 +47,6 @@ class DiffSection:
 
     @property
     def commented(self) -> tuple[FileDiff, DiffRow] | None:
-        """The line that the URL opens a comment on."""
         anchor, _, key = self.query.values.get("comment", "").partition("-")
         files = (shown for shown in self.shown if anchor and self.anchor(shown.file) == anchor)
         return next(
@@ -63,7 +62,6 @@ def recipient_of(job: JobState, state: TaskState) -> Recipient | None:
 
 
 def diff_section(visit: Visit, name: str, files: Sequence[FileDiff]) -> DiffSection:
-    """Fold a diff, except for the file that the URL opens."""
     paged = Paged.of(len(files), FILES_PER_PAGE, visit.number("files", 1))
     opened, part = visit.given.get("file", ""), visit.number("part", 1)
     shown = fold_diffs(files[paged.first : paged.end], visit.fleet.redact, opened, part)

@@ -27,7 +27,6 @@ _BINARY_PROBE = 8_000
 
 
 async def show(visit: Visit) -> PageView:
-    """Read the page of a file, and the causes of the line that the URL names."""
     fleet, workspaces = visit.fleet, visit.fleet.workspaces()
     try:
         workspace, path = await locate(workspaces, visit.given["workspace"], visit.given["path"])

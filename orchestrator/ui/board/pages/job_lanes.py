@@ -40,17 +40,14 @@ class TimelineLane:
 
     @property
     def status(self) -> str:
-        """The state of its goal, or else of its task."""
         return self.goal.state if self.goal else self.task.status
 
     @property
     def detail(self) -> str:
-        """The reason for `status`, which is not repeated."""
         return self.goal.detail if self.goal else self.task.detail
 
     @property
     def is_open(self) -> bool:
-        """Whether work is still to come."""
         return self.goal.state.is_open if self.goal else self.task.state.status.is_open
 
 
@@ -92,7 +89,6 @@ async def read_lanes(visit: Visit, view: JobView, folded: Sequence[TimelineLane]
 
 
 async def read_view(visit: Visit, job: JobState) -> JobView:
-    """Read the timeline of a job, and what its agents and workers do now."""
     try:
         timeline = await visit.session.timelines.of(job)
     except Unavailable:  # the page reports the broker's absence, and shows what Redis has

@@ -58,7 +58,6 @@ class ShownResult:
 
 
 async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
-    """Return the result of a job; None if nothing has landed."""
     read = partial(read_job_changes, visit.fleet, job)
     changes = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
     if changes.workspace is None or not changes.own:

@@ -55,7 +55,6 @@ def audit_command(
 
 
 async def _others_than(fleet: Fleet, wanted: str) -> set[str]:
-    """Return the jobs and workspaces that the audit of one job is not about."""
     warn_deprecated("convoy audit JOB")
     job = await find_job(fleet.jobs(), wanted)
     known = {*await fleet.workspaces().names(), *(job.job_id for job in await fleet.jobs().jobs())}

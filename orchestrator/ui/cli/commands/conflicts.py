@@ -83,7 +83,6 @@ def list_conflicts(output: OutputOption = Output.TEXT) -> None:
 
 
 def files_of(conflict: OpenConflict) -> str:
-    """Name the files of a conflict in a few words."""
     if conflict.path or not conflict.job_id:
         return conflict.path or "a commit"
     return first_names(conflict.files, FILES_SHOWN)
@@ -188,7 +187,6 @@ def resolve_conflict(
 def _with_conflict(
     wanted: str | None, workspace: str | None, work: Callable[[Fleet, LoadedConflict], Awaitable[T]]
 ) -> T:
-    """Find a conflict, read it, and do something with it."""
 
     async def run(fleet: Fleet) -> T:
         conflicts = [

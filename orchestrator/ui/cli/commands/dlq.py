@@ -155,7 +155,6 @@ def pick(by_id: Mapping[str, Letter], wanted: Sequence[str]) -> list[Letter]:
 
 
 def as_json(letter: Letter) -> dict[str, object]:
-    """Return a dead letter as plain values, without its bytes."""
     return {
         "id": letter.id,
         "key": plain(letter.key),

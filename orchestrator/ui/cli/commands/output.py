@@ -62,7 +62,6 @@ def show_output(
 
 
 async def _select(fleet: Fleet, job: str | None, task: str | None) -> Sequence[TaskState]:
-    """Return the tasks that may have run commands."""
     if task is None:
         states = (await find_job(fleet.jobs(), job)).tasks.values()
         return [state for state in states if kind_of(state.task.work).runs_commands]

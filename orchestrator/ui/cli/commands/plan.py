@@ -77,7 +77,6 @@ def plan(
 
 
 def _new_file(requested: Path | None) -> Path:
-    """Return the path of a job file that can be created."""
     names = chain(["plan.yaml"], (f"plan-{number}.yaml" for number in count(2)))
     path = requested or Path(next(name for name in names if not os.path.lexists(name)))
     if os.path.lexists(path):

@@ -165,7 +165,6 @@ class _Fixer:
             time.sleep(pause)
 
     def fix_all(self) -> None:
-        """Handle the feedback that is there now."""
         pull, items = self._ask(self._read)
         refused, self._unsent = self._unsent, {}
         for item in items:

@@ -98,7 +98,6 @@ def status(output: OutputOption = Output.TEXT) -> None:
 
 
 def job_lines(job: JobState, continued: Collection[str], *, is_served: bool) -> Iterator[str]:
-    """Yield the goal and the state of a job, and what the user can do about it."""
     yield short_goal(goal_of(job.spec)) if job.spec else "refused"
     view = JobView(job)
     progress = headline(view, goals_of(view), now_ms(), width=0).plain

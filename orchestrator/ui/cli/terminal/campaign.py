@@ -35,7 +35,6 @@ def outlook(campaign: CampaignView) -> list[str]:
 
 
 def campaign_summary(campaign: CampaignView, job_id: str) -> Iterator[tuple[str, str]]:
-    """Yield the rows of an ended campaign's summary."""
     if not campaign.is_counted:
         return
     yield "problems", ", ".join((count_line(campaign), *outlook(campaign)))

@@ -13,7 +13,6 @@ _MAX_CHARS = 1_000
 
 
 def one_line(text: str) -> str:
-    """Return a text as one line that can't steer a terminal."""
     return plain(" ".join(without_colours(text[:_MAX_CHARS]).split()))
 
 

@@ -15,7 +15,6 @@ from codeconvoy.schemas.workspace.state import NEW_GATE, GateState
 
 
 def gate_changes(job: JobState, before: GateState | None, after: GateState | None) -> Iterator[str]:
-    """Yield a line for each thing that has happened at the gate between two views."""
     if after is None:
         return
     if before is not None and after.flaky > before.flaky:
@@ -45,7 +44,6 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
 
 
 def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
-    """Yield the rows of a job's summary about what has passed the check, and where the rest is."""
     job, gate = view.job, view.observed.gate
     if job.tally.failed_checks:
         yield "gate", f"sent back {counted(job.tally.failed_checks, 'proposal')} that broke the check"
@@ -88,6 +86,5 @@ def describe_red(gate: GateState) -> str:
 
 
 def describe_flaky(gate: GateState) -> str:
-    """Count the checks that have passed on a second run, and name their tests."""
     tests = f": {plain(first_names(gate.flaky_tests, NAMES_SHOWN))}" if gate.flaky_tests else ""
     return f"{FLAKY_CHECK}, {counted(gate.flaky, 'time')}{tests}"

@@ -40,7 +40,6 @@ _RESOLVING = {
 
 
 def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
-    """Yield a line for each thing that has happened to a job as a whole between two views."""
     before, after = earlier.job if earlier else None, view.job
     if after.imported is not None and (before is None or before.imported is None):
         files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
@@ -204,7 +203,6 @@ def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
 
 
 def _delays(before: JobState | None, after: JobState, *, of_goals: bool) -> Iterator[str]:
-    """Yield a line for each role and cause of the tasks that were newly delayed, also those `of_goals`."""
     by_cause: dict[tuple[str, str], list[TaskState]] = {}
     for task_id, state in after.tasks.items():
         old = before.tasks.get(task_id) if before else None
@@ -220,7 +218,6 @@ def _delays(before: JobState | None, after: JobState, *, of_goals: bool) -> Iter
 
 
 def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
-    """Yield a line for a new pause, and for the end of a pause of the whole fleet."""
     reason = after.pause_reason(after.updated_at)
     if reason and (before is None or before.pause_reason(after.updated_at) != reason):
         yield f"paused: {plain(reason)}"
@@ -231,7 +228,6 @@ def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
 
 
 def _gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
-    """Yield a line for each event at the gate between two views, and for new commits on the branch."""
     yield from gate_changes(view.job, before.observed.gate if before else None, view.observed.gate)
     old, new = before.job.published if before else None, view.job.published
     held = old.commits if old else view.job.since  # what earlier jobs have published is not reported again

@@ -13,7 +13,6 @@ HASH_CHARS = 12
 
 
 def turn_lines(turns: Sequence[ModelCall], *, texts: bool) -> Iterator[str]:
-    """Yield a line for each call, and with `texts` its prompt and reply."""
     for turn in turns:
         yield _call_line(turn)
         if texts:
@@ -52,7 +51,6 @@ def _message_lines(by: str, text: str) -> Iterator[str]:
 
 
 def turn_json(turn: ModelCall, *, texts: bool) -> dict[str, Any]:
-    """Return a call as plain values, and with `texts` its prompt and reply."""
     call = turn.call
     values: dict[str, Any] = {name: getattr(call, name) for name in call.__struct_fields__}
     values["kept"] = turn.prompt is not None

@@ -36,13 +36,11 @@ class Request:
     """The end of the text matters most. Otherwise, the start of each paragraph does."""
 
     def __str__(self) -> str:
-        """Return all of it, escaped."""
         lines = (line for text in (*self.paragraphs, *self.commands) for line in text.splitlines())
         return plain("\n".join((self.heading, *(f"{_INDENT}{line}".rstrip() for line in lines))))
 
 
 def requests_of(view: JobView) -> list[Request]:
-    """Return what a job waits for its user to do."""
     requests = list(map(request_of_decision, view.decisions))
     if (campaign := view.campaign) is not None and campaign.pilot is Pilot.WAITING:
         job, status = view.job.job_id[:SHORT_ID], ", ".join((count_line(campaign), *outlook(campaign)))
@@ -64,7 +62,6 @@ def requests_of(view: JobView) -> list[Request]:
 
 
 def request_of_decision(decision: OpenDecision) -> Request:
-    """Return both sides of a split vote, and the commands that decide it."""
     task, subject = decision.task_id[:SHORT_ID], decision.path or short_goal(decision.goal)
     earlier = [f"earlier, {decision.rejection}"] if decision.rejection else []
     reply = [f"the author replied: {decision.reply}"] if decision.reply else []

@@ -8,12 +8,10 @@ _HUNK_STYLES = {"+": "green", "-": "red", "@": "cyan"}
 
 
 def escaped(content: bytes) -> Text:
-    """Return a file's content with its control characters escaped."""
     return Text(plain(content.decode(errors="replace").replace("\r\n", "\n")))
 
 
 def coloured(patch: bytes) -> Text:
-    """Colour a patch as git does, with its control characters escaped."""
     text, is_header = Text(), True
     for line in escaped(patch).plain.splitlines(keepends=True):
         is_header = line.startswith("diff --git ") or (is_header and not line.startswith("@@"))

@@ -36,7 +36,6 @@ def _outcome(state: TaskState) -> str:
 
 
 def review_summary(job: JobState) -> str:
-    """Count the accepted changes and the votes of a job."""
     authors = {state.author for state in job.tasks.values() if state.author}
     accepted = sum(bool(job.tasks[author].changed) for author in authors)
     votes = f"{counted(job.tally.approvals, 'approval')}, {counted(job.tally.rejections, 'rejection')}"

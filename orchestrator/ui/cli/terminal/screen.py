@@ -46,7 +46,6 @@ _JOB_STEPS = {
 
 
 def screen(view: JobView, goals: Sequence[GoalView], now: int, width: int, height: int) -> list[Text]:
-    """Return at most `height` lines, none of them wider than `width`."""
     top = [headline(view, goals, now, width), *_job_lines(view)]
     if reason := view.job.pause_reason(now):
         top.append(Text(f"  paused: {one_line(short_form(reason))}", "yellow"))
@@ -94,7 +93,6 @@ def _clock(seconds: float) -> str:
 
 
 def _job_lines(view: JobView) -> Iterator[Text]:
-    """Yield the lines about the job as a whole."""
     if (campaign := view.campaign) is not None and (parts := outlook(campaign)):
         yield Text(f"  {' · '.join(parts)}")
     if view.job.ended:

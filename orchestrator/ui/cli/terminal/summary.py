@@ -91,7 +91,6 @@ def _whereabouts(view: JobView, directory: str) -> Iterator[tuple[str, str]]:
 
 
 def _git_commands(repository: str, base: str, branch: str, directory: str) -> Iterator[str]:
-    """Yield the commands that show a branch. The branch of a remote repository is fetched first."""
     git, tip, where = "git", shlex.quote(branch), locate(repository)
     if isinstance(where, Remote):
         yield f"git fetch {shlex.quote(where.url)} {tip}"
@@ -103,7 +102,6 @@ def _git_commands(repository: str, base: str, branch: str, directory: str) -> It
 
 
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:
-    """Yield what the preflight has found, and how to look into a failed command."""
     preflight, has_failed = preflight_of(job), job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
     for last in job.prepare_runs[-1:]:
         yield "prepare", f"{counted(last.number, 'run')}; last reason: {short_line(last.reason)}"
@@ -118,7 +116,6 @@ def _commands(job: JobState) -> Iterator[tuple[str, str]]:
 
 
 def _overlaps(view: JobView) -> Iterator[tuple[str, str]]:
-    """Yield the work of others that agents have undone on purpose, and that was kept from being undone."""
     for name, is_undone, what in (
         ("undone", True, "removed or rewrote the work of others, after a notice, in"),
         ("restored", False, "had written over the work of others, which was merged back into"),
@@ -139,7 +136,6 @@ def _edited_tests(view: JobView) -> Iterator[tuple[str, str]]:
 
 
 def _files(view: JobView) -> Iterator[tuple[str, str]]:
-    """Yield the files that agents have added, and those that the branch lacks because git ignores them."""
     if new := view.new_files:
         yield "new", plain(first_names(new, FILES_SHOWN))
     ignored = list(view.ignored_files.items())
@@ -154,7 +150,6 @@ def _files(view: JobView) -> Iterator[tuple[str, str]]:
 
 
 def _results(view: JobView) -> Iterator[tuple[str, str]]:
-    """Yield the rows about changes, merges, reviews and tests."""
     job, changed = view.job, view.files_changed
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
     total = len(set().union(*changed.values()))

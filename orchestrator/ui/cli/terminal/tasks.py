@@ -17,21 +17,18 @@ def unique_length(ids: Sequence[str]) -> int:
 
 
 def spec_line(task: TaskSpec, job_goal: str = "") -> str:
-    """Describe a task of a job file or a plan in one line."""
     name = f"[{task.id}] " if task.id else ""
     needs = f", needs {', '.join(task.needs)}" if task.needs else ""
     return plain(f"{name}{task.path or short_line(task.goal or job_goal)}: {task.role}{needs}")
 
 
 def question_lines(state: TaskState) -> Iterator[str]:
-    """Yield the open question of a task, and the command that answers it."""
     if state.question is not None:
         yield plain(state.question.text)
         yield f'Answer it: convoy answer {state.task.task_id[:SHORT_ID]} "…"'
 
 
 def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
-    """Yield the lines of `convoy task show`."""
     job, state, task = view.job, view.state, view.state.task
     reason = state.reason or view.trouble or view.waiting
     goal = task.goal.partition("\n")[0]

@@ -148,7 +148,6 @@ def _function(node: Node, name: str) -> str:
 
 
 def _listed(node: Node) -> str:
-    """Return the text between a node's brackets, without comments."""
     return f"({', '.join(_line(child) for child in node.named_children if child.type != 'comment')})"
 
 
@@ -180,7 +179,6 @@ def _cut(line: str) -> str:
 
 
 def _line(node: Node) -> str:
-    """Return a node's source on one line, with single spaces."""
     return " ".join((node.text or b"").decode("utf-8", "replace").split())
 
 

@@ -52,7 +52,6 @@ def _is_several(name: str) -> bool:
 
 
 def words(text: str) -> frozenset[str]:
-    """Return the words of a text that may be names in code."""
     return frozenset(word for word in _WORD.findall(text) if len(word) >= _LEAST_CHARS)
 
 

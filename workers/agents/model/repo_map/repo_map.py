@@ -62,7 +62,6 @@ class MapExcerpt:
 
     @property
     def left_out(self) -> int:
-        """Files that are not shown at all."""
         return self.files - self.defined - self.listed
 
 
@@ -80,7 +79,6 @@ def distance(path: str, origin: str) -> int:
 
 
 def nearest(paths: Iterable[str], origin: str) -> list[str]:
-    """Sort paths by their distance from a file."""
     return sorted(paths, key=lambda path: (distance(path, origin), path))
 
 
@@ -173,7 +171,6 @@ def _drawn(lines: Iterable[Line]) -> list[str]:
 
 
 def _fitting(texts: Iterable[str], limit: int) -> list[str]:
-    """Return the first texts that fit into `limit`, one a line."""
     kept, used = list[str](), 0
     for text in texts:
         used += _bytes(text)

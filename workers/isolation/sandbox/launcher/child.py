@@ -105,7 +105,6 @@ def _give_up_privileges(plan: LaunchPlan) -> None:
 
 
 def start(plan: LaunchPlan, command: list[str], ask_parent: Callable[[], None]) -> NoReturn:
-    """Enter the sandbox, and execute the command. This runs in the child."""
     os.umask(0o022)
     if plan.namespaces:
         _share_streams()

@@ -13,7 +13,6 @@ from .rename_filter import pause_renames
 
 
 def main(argv: list[str]) -> None:
-    """Mount the overlay, and send a descriptor of its root."""
     number, user, mounts, renames, *directories = argv[1:]
     try:
         for descriptor in (user, mounts):

@@ -97,7 +97,6 @@ class _Child:
             raise SetUpError
 
     def answer(self) -> None:
-        """Notify the child that its request is done."""
         os.write(self._answer, b"!")
 
 
@@ -120,11 +119,9 @@ class _Watch:
 
     @property
     def needed(self) -> bool:
-        """False if the kernel holds every limit."""
         return bool(self._limits)
 
     def exceeded(self) -> str:
-        """Return the limit that is exceeded; empty if there is none."""
         files = self._bytes_in_files() - self._filled
         usage = measure((os.getpid(), *self._plan.beside), self._plan.memory_bytes - files)
         if "memory" in self._limits and usage.memory_bytes + files > self._plan.memory_bytes:

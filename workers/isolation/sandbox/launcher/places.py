@@ -33,7 +33,6 @@ REMOUNT_READ_ONLY = 0x21
 
 
 def call(what: str, result: int) -> None:
-    """Raise if a call of libc has failed."""
     if result < 0:
         raise SetUpError(f"{what}: {os.strerror(ctypes.get_errno())}")
 

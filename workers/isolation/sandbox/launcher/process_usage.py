@@ -13,7 +13,6 @@ class ProcessUsage(NamedTuple):
 
 
 def descendants(pid: int) -> Iterator[int]:
-    """Yield the ids of all processes below a process."""
     waiting = [pid]
     while waiting:
         try:

@@ -27,7 +27,6 @@ class BrokerCheck:
         """Whether no client got an answer at the last check."""
 
     def note_answer(self) -> None:
-        """Note that records have arrived, which makes a check unnecessary."""
         self._asked_at, self._unanswered, self.is_down = time.monotonic(), 0, False
 
     def find_failure(self, client: Client, is_urgent: bool) -> KafkaError | None:

@@ -122,7 +122,6 @@ class KafkaBus(Bus):
         return {name: len(known[name].partitions) for name in topics if name in known}
 
     def _list_topics(self, *name: str) -> Mapping[str, TopicMetadata]:
-        """Return all topics, or one."""
         client = self._client()
         return self._complaints.ask(
             client, lambda: client.list_topics(*name, timeout=_METADATA_SECONDS).topics

@@ -143,7 +143,6 @@ class Complaints:
         self._was_answered = False
 
     def __call__(self, error: KafkaError) -> None:
-        """Note an error that `error_cb` reports."""
         # "All brokers are down" follows the reason for it, and would hide it.
         if error.code() != KafkaError._ALL_BROKERS_DOWN:
             self._reason = error.str()
@@ -272,7 +271,6 @@ def find_leaders(client: Consumer | Producer, topic: str) -> None:
 
 
 def as_kafka(partition: TopicPartition, offset: int | None = None) -> KafkaPartition:
-    """Convert a partition and an optional offset to the client's type."""
     if offset is None:
         return KafkaPartition(partition.topic, partition.partition)
     return KafkaPartition(partition.topic, partition.partition, offset)

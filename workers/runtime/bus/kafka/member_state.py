@@ -40,7 +40,6 @@ class MemberState:
         self.held = [record for record in self.held if record.at not in partitions]
 
     def fail(self, error: BaseException) -> None:
-        """Keep an error for the next poll, unless there is an earlier one."""
         self.failure = self.failure or error
 
     def attempt(self, call: Callable[[], None]) -> None:

@@ -184,7 +184,6 @@ class KafkaProducer(Producer):
             client.close()
 
     def _serve(self) -> None:
-        """Serve delivery reports while some are outstanding, until the producer is closed."""
         known = None
         while topic := self._unserved.get():
             client = self._producer

@@ -62,7 +62,6 @@ _RETRIABLE = BY_PROTOCOL | UNANSWERED | _STALE_METADATA
 
 
 def is_retriable(error: KafkaError) -> bool:
-    """Whether the same request may succeed later."""
     # A conflict with another call of the same client is flagged as retriable, but would stay.
     if error.fatal() or error.code() == KafkaError._CONFLICT:
         return False

@@ -56,7 +56,6 @@ def describe_failed(tests: Sequence[str]) -> str:
 
 
 def plain_lines(output: str) -> list[str]:
-    """Return the lines that are not blank, without colours and indentation."""
     lines = (line.strip()[:_MAX_LINE_CHARS] for line in without_colours(output).splitlines())
     return [line for line in lines if line]
 

@@ -44,7 +44,6 @@ class ReportedTest:
 
     @classmethod
     def of_command(cls, name: str) -> "ReportedTest":
-        """Return the case that represents a whole command of a check."""
         return cls("check", name, _COMMAND)
 
     def __str__(self) -> str:

@@ -80,7 +80,6 @@ class CommandOutcome:
 
     @classmethod
     def unavailable(cls, error: Unavailable) -> Self:
-        """Return the outcome of a command for which there is no sandbox, or whose service has failed."""
         if isinstance(error, ServiceFailed):
             return cls.without(Prerequisite.SERVICE, error.reason, error.cause, error.remedy)
         output = f"{error.reason}. {error.remedy}"
@@ -108,5 +107,4 @@ class CommandOutcome:
 
 
 def end_of(output: str) -> str:
-    """Return the part of an output that an outcome keeps."""
     return last_lines(output.strip(), OUTPUT_CHARS)

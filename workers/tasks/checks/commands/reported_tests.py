@@ -48,7 +48,6 @@ class JunitFiles:
         self._old = set(self._find())
 
     def read(self) -> JunitReport:
-        """Add up the reports that were written since."""
         paths = sorted(path for path, _ in set(self._find()) - self._old)
         if not paths:
             return JunitReport(problem=f"it wrote no report {self._glob!r}", is_absent=True)
@@ -124,7 +123,6 @@ async def run_tests(
 
 
 def overrule(outcome: CommandOutcome, reason: str) -> CommandOutcome:
-    """Turn a pass into a failure."""
     cause = f"exit status 0, but {reason}"
     output = end_of(f"{outcome.output}\n{cause}")
     return replace(
@@ -174,7 +172,6 @@ class _Report:
         }
 
     def read(self) -> TestReport:
-        """Return the counts that were reported so far."""
         try:
             return read_report(os.read(self._pipe, MAX_REPORT_BYTES).decode(errors="replace"))
         except BlockingIOError:  # nothing was written

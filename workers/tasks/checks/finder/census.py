@@ -23,7 +23,6 @@ class Counted(NamedTuple):
     """Differs even between the equal problems of a file, which are numbered from its top."""
 
     def is_claimed(self, claims: Collection[int]) -> bool:
-        """Return whether the problem belongs to a task with these claims."""
         return self.identity in claims or self.message in claims
 
 

@@ -178,7 +178,6 @@ def _require_clean_run(run: FinderRun, stdout: str, stderr: str, resolve: Resolv
 
 
 def _quote(*outputs: str) -> str:
-    """Quote the last line of the first output that has one."""
     last = next((text.strip().rpartition("\n")[2] for text in outputs if text.strip()), "")
     return f" ({last[:MAX_CAUSE_CHARS]!r})" if last else ""
 

@@ -32,7 +32,6 @@ MAX_SHARES_BYTES = 300_000
 
 
 def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
-    """Return the count, and the tasks that a campaign has asked for."""
     failed = _latest_attempts(demand)
     shares, remaining, room = list[Share](), share_out(census, demand), MAX_SHARES_BYTES
     while len(shares) < demand.tasks and room > 0 and (share := next(remaining, None)):

@@ -58,7 +58,6 @@ def read_text(text: str, resolve: Resolve, *, is_stderr: bool = False) -> list[P
 
 
 def is_pytest(text: str) -> bool:
-    """Return whether a stream holds a run of pytest."""
     return _end_of_pytest(_lines(text)) is not None
 
 

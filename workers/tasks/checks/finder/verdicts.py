@@ -32,7 +32,6 @@ class Miss(NamedTuple):
 
     @property
     def output(self) -> str:
-        """The first problems, one a line."""
         more = [f"and {len(self.problems) - MAX_SHOWN:,} more"] if len(self.problems) > MAX_SHOWN else []
         return "\n".join((*map(str, self.problems[:MAX_SHOWN]), *more))
 

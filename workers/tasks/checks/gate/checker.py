@@ -134,7 +134,6 @@ def _paths_from_every_folder(tree: SnapshotTree) -> set[str]:
 def with_prefix(
     tree: SnapshotTree, stack: Stack, prefix: int, unedited: Collection[str] = ()
 ) -> SnapshotTree:
-    """Return the head's tree with the edits of a prefix, except those of some files."""
 
     def content(blob: str) -> bytes:
         return stack.blobs[blob] if blob in stack.blobs else tree.contents.read(blob)

@@ -172,7 +172,6 @@ class Gate:
         await self._record_head(head, CheckRun(CheckOutcome.FAILED, clean(output), cause=clean(cause)))
 
     async def _record_head(self, head: WorkspaceView, run: CheckRun) -> None:
-        """Record that the head is green or red, unless that is known."""
         gate, is_fresh = head.gate, run.is_fresh and run.has_passed
         is_known = gate.is_green_at(head.changes) if run.has_passed else gate.red == head.changes
         if not is_known or (is_fresh and gate.fresh != head.changes):

@@ -127,7 +127,6 @@ class Inspection:
         return with_it
 
     async def _diff(self, head: SnapshotTree, low: int, high: int) -> Judgement:
-        """Judge the files that differ between two prefixes."""
 
         def judge() -> Judgement:
             old, new = (with_prefix(head, self.stack, prefix) for prefix in (low, high))

@@ -59,11 +59,9 @@ class RecordedChecks:
         await self.writer.append(self.writer.ownerless(workspace, "", record))
 
     def clean(self, output: str) -> str:
-        """Return the output of a check, fit for a record."""
         return clean_text(without_colours(output), self.redact)
 
     def test_names(self, tests: Sequence[str]) -> tuple[str, ...]:
-        """Return the first names of tests, fit for a record."""
         return tuple(clean_text(test, self.redact, MAX_CAUSE_CHARS) for test in tests[:MAX_NAMED_TESTS])
 
     def _ended(

@@ -35,7 +35,6 @@ class CheckRun(CommandOutcome):
 
     @property
     def failed_tests(self) -> frozenset[str]:
-        """The names of the failures in the run's report."""
         return frozenset(map(str, self.junit.failed if self.junit else ()))
 
 
@@ -59,7 +58,6 @@ class Evidence:
 
     @property
     def size(self) -> int:
-        """The number of stacked proposals."""
         return len(self.runs) - 1
 
     def whole_runs(self, prefix: int) -> list[CheckRun]:
@@ -102,7 +100,6 @@ class BlameFirst:
 
 
 def latest_failures(runs: Sequence[CheckRun]) -> list[CheckRun]:
-    """Return the runs since the last pass."""
     return list(takewhile(lambda run: not run.has_passed, reversed(runs)))[::-1]
 
 
@@ -117,7 +114,6 @@ def judge_head(evidence: Evidence) -> bool | None:
 
 
 def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
-    """Return what to do with a stack of at least one proposal."""
     runs = [(prefix, run) for prefix in range(1, evidence.size + 1) for run in evidence.whole_runs(prefix)]
     if not runs:
         return RunChecks((*_spread(0, evidence.size, evidence.width - 1), evidence.size))

@@ -41,7 +41,6 @@ class Stacked(NamedTuple):
     changed: tuple[Changed, ...] = ()
 
     def dequeued(self, stamp: Stamp | None) -> ProposalRecord:
-        """Return the record that takes the proposal out of the queue."""
         proposed = msgspec.structs.replace(self.proposed, dequeues=self.entry.proposal, stamp=stamp)
         return msgspec.structs.replace(self.record, payload=proposed)
 
@@ -66,7 +65,6 @@ class Stack(Workspaces):
 
     @classmethod
     def on(cls, below: Workspaces, head: WorkspaceView) -> "Stack":
-        """Return the empty stack on a head."""
         return cls(below, head, Workspace(name=head.name, base=head.base, changes=head.changes))
 
     async def push(self, item: Stacked) -> "Stack | None":
@@ -89,7 +87,6 @@ class Stack(Workspaces):
         return {path: after for item in self.items[:prefix] for path, _, after in item.changed}
 
     def batch(self, size: int, basis: Basis) -> list[ProposalRecord]:
-        """Return the records that land the first proposals."""
         head, items = self.head.changes, self.items[:size]
         batch = ids.sha256(
             msgspec.json.encode((head, [(item.entry.proposal, item.changed) for item in items]))

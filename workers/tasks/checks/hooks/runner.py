@@ -173,7 +173,6 @@ async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: Snapshot
 
 
 def _read_edits(sandbox: Sandbox, tree: SnapshotTree) -> list[FileChange]:
-    """Read the files that the script has listed, as edits of a tree."""
     edits, room = [], MAX_PROPOSAL_BYTES
     with Directory(sandbox.home) as home:
         for mode, blob, name in _LISTED.findall(home.read(f"{_EDITS}/list", MAX_PROPOSAL_BYTES) or b""):

@@ -56,7 +56,6 @@ def diagnose_check(
 
 
 def declared_packages(paths: Iterable[str], read: Callable[[str], bytes]) -> set[str]:
-    """Return the names that manifests hold in the form of a dependency, also as modules."""
     texts = (read(path).decode(errors="replace") for path in paths if matches(_IMPORT_LISTS, path))
     names = {name for text in texts for name in _REQUIREMENT.findall(text)}
     return names | {name.lower().replace("-", "_") for name in names}

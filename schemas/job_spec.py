@@ -13,9 +13,7 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
-from codeconvoy.schemas.named_checks import (
-    ProjectCheck,
-)
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.schemas.votes import PERSON
 

@@ -13,17 +13,10 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding
-from codeconvoy.schemas.gate_records import (
-    CheckFailed,
-    GateRecord,
-    GateSettings,
-    Stamp,
-)
+from codeconvoy.schemas.gate_records import CheckFailed, GateRecord, GateSettings, Stamp
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.merge_rules import needs_check
-from codeconvoy.schemas.named_checks import (
-    ProjectCheck,
-)
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.votes import Approval, HeldProposal

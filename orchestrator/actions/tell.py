@@ -12,12 +12,7 @@ from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
-from codeconvoy.orchestrator.views.lookup import (
-    continuing_jobs,
-    latest_retry,
-    latest_task,
-    task_in,
-)
+from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, latest_task, task_in
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput

@@ -22,12 +22,7 @@ from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.job_fleet import (
-    FleetKind,
-    fleet_for_job,
-    preview_here,
-    submit_job,
-)
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, fleet_for_job, preview_here, submit_job
 from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import (
     FleetGrant,

@@ -18,9 +18,7 @@ from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JobSpec
-from codeconvoy.schemas.named_checks import (
-    validate_named_checks,
-)
+from codeconvoy.schemas.named_checks import validate_named_checks
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 
 MAX_BYTES = MAX_RECORD_BYTES // 2

@@ -34,9 +34,7 @@ from codeconvoy.schemas.job_spec import (
     TaskSpec,
 )
 from codeconvoy.schemas.messages import new_rule
-from codeconvoy.schemas.named_checks import (
-    ProjectCheck,
-)
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB

@@ -6,9 +6,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import BRANCH_CHANGE
 from codeconvoy.schemas.results import Overlap, PullRequestLink
-from codeconvoy.schemas.tasks import (
-    Task,
-)
+from codeconvoy.schemas.tasks import Task
 
 MAX_GOAL_CHARS = 60
 

@@ -24,10 +24,7 @@ from codeconvoy.schemas.job.submission_replies import refuse
 from codeconvoy.schemas.job.talk import note_missed_rules, on_asked
 from codeconvoy.schemas.job.weakening import after_failed_check, questioned, weakening_feedback
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import (
-    JobStatus,
-    RoundAnswered,
-)
+from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.reasons import FailsInCheckout, InSeveralRounds, Reason, StaleReads
 from codeconvoy.schemas.results import (
     Asked,

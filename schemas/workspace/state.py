@@ -5,9 +5,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.events import Entry, Strategy, Tried
 from codeconvoy.schemas.gate_records import GateSettings
-from codeconvoy.schemas.named_checks import (
-    ProjectCheck,
-)
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, MergeTry, Terms
 from codeconvoy.schemas.results import Published

@@ -21,12 +21,7 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import (
-    Edit,
-    Proposed,
-    Terms,
-    WorkspaceOpened,
-)
+from codeconvoy.schemas.proposals import Edit, Proposed, Terms, WorkspaceOpened
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.projection.protocol import Workspaces

@@ -3,11 +3,7 @@
 import posixpath
 import re
 
-from codeconvoy.workers.ecosystems.ecosystem import (
-    Ecosystem,
-    Purpose,
-    SettingsFile,
-)
+from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Purpose, SettingsFile
 from codeconvoy.workers.ecosystems.project import (
     BUILD_FOLDER,
     REPORT_FILE,

@@ -20,13 +20,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     VersionManager,
 )
 from codeconvoy.workers.ecosystems.mirrors import basic_login
-from codeconvoy.workers.ecosystems.project import (
-    REPORT_FILE,
-    ProjectFiles,
-    ProjectKind,
-    Rank,
-    Reporting,
-)
+from codeconvoy.workers.ecosystems.project import REPORT_FILE, ProjectFiles, ProjectKind, Rank, Reporting
 from codeconvoy.workers.ecosystems.tool_settings import (
     ToolSettings,
     assignments,

@@ -8,9 +8,7 @@ from collections.abc import Iterable
 import pygit2
 
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.named_checks import (
-    is_same_check,
-)
+from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.merged import conflicting_paths, is_merged

@@ -8,12 +8,7 @@ from redis.asyncio import Redis
 from redis.exceptions import NoPermissionError, RedisError
 
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, bad, good
-from codeconvoy.orchestrator.fleet.redis_client import (
-    check_redis,
-    open_redis,
-    redis_unavailable,
-    unavailable,
-)
+from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, redis_unavailable, unavailable
 from codeconvoy.schemas.errors import BadInput, PartitionLost, Unavailable
 from codeconvoy.workers.runtime.store.partition_state import RedisStore, Write
 

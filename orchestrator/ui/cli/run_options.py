@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
-from codeconvoy.orchestrator.actions.project.job_of_goals import (
-    check_campaign,
-)
+from codeconvoy.orchestrator.actions.project.job_of_goals import check_campaign
 from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job, refuse_issue
 from codeconvoy.orchestrator.ui.cli.arguments import (
     AgentOption,

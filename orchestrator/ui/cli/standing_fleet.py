@@ -21,19 +21,13 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.fingerprints import take_fingerprint
 from codeconvoy.orchestrator.hosting.local.job_fleet import resumed_jobs
 from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet, running_services
-from codeconvoy.orchestrator.hosting.local.local_fleet import (
-    fleet_services,
-    is_projected,
-    settings_at,
-)
+from codeconvoy.orchestrator.hosting.local.local_fleet import fleet_services, is_projected, settings_at
 from codeconvoy.orchestrator.hosting.local.reservations import stop_lingering
 from codeconvoy.orchestrator.hosting.local.role_choice import choose_roles
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, State
 from codeconvoy.orchestrator.hosting.processes.probe import Figures
-from codeconvoy.orchestrator.hosting.processes.stop_signals import (
-    call_at_end_of_input,
-)
+from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_of_input
 from codeconvoy.orchestrator.ui.cli.boards import standing_board
 from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.notifications import follow_all

@@ -28,12 +28,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet
-from codeconvoy.orchestrator.hosting.local.local_fleet import (
-    bring_up,
-    fleet_services,
-    only_here,
-    settings_at,
-)
+from codeconvoy.orchestrator.hosting.local.local_fleet import bring_up, fleet_services, only_here, settings_at
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.orchestrator.job_file.loading import load

@@ -23,14 +23,7 @@ from codeconvoy.workers.runtime.bus.protocol import (
 )
 from codeconvoy.workers.runtime.bus.record_limits import check_limits
 from tests.support.fakes.broker import MemoryBroker, no_answer
-from tests.support.fakes.consumer import (
-    MemoryConsumer,
-    Process,
-    Wakers,
-    YieldPoint,
-    let_others_run,
-    now,
-)
+from tests.support.fakes.consumer import MemoryConsumer, Process, Wakers, YieldPoint, let_others_run, now
 
 
 class MemoryProducer(Producer):

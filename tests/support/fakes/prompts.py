@@ -5,9 +5,7 @@ from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt
-from codeconvoy.workers.llm.provider import (
-    Origin,
-)
+from codeconvoy.workers.llm.provider import Origin
 
 
 @dataclass

@@ -6,12 +6,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Literal, TypeVar
 
-from codeconvoy.workers.llm.provider import (
-    Call,
-    Message,
-    Provider,
-    Reply,
-)
+from codeconvoy.workers.llm.provider import Call, Message, Provider, Reply
 from codeconvoy.workers.llm.providers.anthropic_provider import AnthropicProvider
 from codeconvoy.workers.llm.providers.dialect import Dialect
 from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider

@@ -3,15 +3,7 @@
 from hypothesis import strategies as st
 
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.proposals import (
-    Close,
-    Edit,
-    Judged,
-    MergeTry,
-    ProposalRecord,
-    Unmerged,
-    Void,
-)
+from codeconvoy.schemas.proposals import Close, Edit, Judged, MergeTry, ProposalRecord, Unmerged, Void
 from codeconvoy.schemas.results import Checked, Result, Reviewed, Worked
 from tests.support.samples.workspaces import ProposalLog, edit, proposed, record
 

@@ -28,16 +28,7 @@ from codeconvoy.schemas.job_facts import (
 )
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.proposals import Close, MergeTry, Void
-from codeconvoy.schemas.results import (
-    Checked,
-    Imported,
-    Planned,
-    Published,
-    Result,
-    Reviewed,
-    Tested,
-    Worked,
-)
+from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
 from codeconvoy.schemas.tasks import (
     CheckWork,
     ImportWork,

@@ -5,10 +5,7 @@ from typing import cast
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.views.history.history import (
-    Causes,
-    causes_of,
-)
+from codeconvoy.orchestrator.views.history.history import Causes, causes_of
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline

@@ -8,9 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.gate_records import FLAKY_CHECK
-from codeconvoy.schemas.named_checks import (
-    shell_line,
-)
+from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
 from codeconvoy.workers.tasks.checks.blame import Blame, investigate

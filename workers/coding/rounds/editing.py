@@ -15,15 +15,8 @@ from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.messages import MAX_QUESTIONS
-from codeconvoy.schemas.named_checks import (
-    shell_line,
-)
-from codeconvoy.schemas.proposals import (
-    IN_GIT,
-    LeftOut,
-    Proposed,
-    StoredResult,
-)
+from codeconvoy.schemas.named_checks import shell_line
+from codeconvoy.schemas.proposals import IN_GIT, LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits

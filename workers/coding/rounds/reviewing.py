@@ -11,9 +11,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
-from codeconvoy.schemas.named_checks import (
-    shell_line,
-)
+from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
 from codeconvoy.workers.agents.contract import Vote, WholeChange

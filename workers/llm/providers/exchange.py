@@ -17,22 +17,10 @@ import httpx2
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.partial_reply import PartialReply
-from codeconvoy.workers.llm.provider import (
-    Call,
-    CallFailed,
-    Failure,
-    Reply,
-    Stop,
-    host_of,
-    reply_of,
-)
+from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Reply, Stop, host_of, reply_of
 from codeconvoy.workers.llm.providers.dialect import STREAM, WHOLE, explained, is_limit_too_high, refusals
 from codeconvoy.workers.llm.providers.finish_reasons import Finish, stop_for
-from codeconvoy.workers.llm.providers.http_errors import (
-    body_failure,
-    drain,
-    failure_of,
-)
+from codeconvoy.workers.llm.providers.http_errors import body_failure, drain, failure_of
 from codeconvoy.workers.llm.providers.transport import request_id_in, request_to, timeout_of
 
 Document = dict[str, Any]

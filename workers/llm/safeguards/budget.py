@@ -56,13 +56,7 @@ from codeconvoy.workers.llm.safeguards.budget_state import (
 from codeconvoy.workers.llm.safeguards.estimate import ReplySize, estimated_tokens, reported_tokens
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
-from codeconvoy.workers.llm.safeguards.worst_case import (
-    cost_of,
-    covers,
-    demand_of,
-    fitted,
-    worst_of,
-)
+from codeconvoy.workers.llm.safeguards.worst_case import cost_of, covers, demand_of, fitted, worst_of
 from codeconvoy.workers.llm.usage import Tokens
 
 READING_SECONDS = 60.0

@@ -8,13 +8,7 @@ from typing import NamedTuple
 from tree_sitter import Node
 
 from codeconvoy.workers.merge.structural.annotations import annotations_of
-from codeconvoy.workers.merge.structural.classify import (
-    class_header,
-    core,
-    field,
-    is_dependency,
-    values_of,
-)
+from codeconvoy.workers.merge.structural.classify import class_header, core, field, is_dependency, values_of
 from codeconvoy.workers.merge.structural.items import OURS, THEIRS, Item, ItemKind, Slot, Unmergeable
 from codeconvoy.workers.merge.structural.languages import Syntax
 

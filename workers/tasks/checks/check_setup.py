@@ -6,9 +6,7 @@ The records keep these fields apart: a task has some, its work has others, and a
 from dataclasses import dataclass, field
 from typing import Self
 
-from codeconvoy.schemas.named_checks import (
-    ProjectCheck,
-)
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import Services
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import Base

@@ -35,9 +35,7 @@ from codeconvoy.workers.tasks.checks.finder.runner import Finders
 from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import (
-    SnapshotCommands,
-)
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 

@@ -8,9 +8,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.findings import REASON, for_record
-from codeconvoy.schemas.named_checks import (
-    ProjectCheck,
-)
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.contract import Context

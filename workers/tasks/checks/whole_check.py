@@ -6,9 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.schemas.named_checks import (
-    check_commands,
-)
+from codeconvoy.schemas.named_checks import check_commands
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.causes import describe_failed
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest, combine
@@ -16,11 +14,7 @@ from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.reported_tests import overrule
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
-from codeconvoy.workers.tasks.checks.snapshot_commands import (
-    CheckPart,
-    SharedPrepare,
-    SnapshotCommands,
-)
+from codeconvoy.workers.tasks.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
 
 MIN_AT_ONCE = 4
 """Commands that run side by side even on fewer cores: many of them mostly wait."""

@@ -18,12 +18,7 @@ from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.reservations import has_fleet, reserve
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
-from codeconvoy.orchestrator.ui.board.listening import (
-    LOOPBACK,
-    BoardOptions,
-    announced,
-    listening,
-)
+from codeconvoy.orchestrator.ui.board.listening import LOOPBACK, BoardOptions, announced, listening
 from codeconvoy.orchestrator.ui.cli.common import not_empty, print_note, stdout
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import SERVICE_ROLES

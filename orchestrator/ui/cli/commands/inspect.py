@@ -30,9 +30,7 @@ from codeconvoy.orchestrator.views.history.history import (
     with_contents,
 )
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.events import (
-    Event,
-)
+from codeconvoy.schemas.events import Event
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 
 FileArgument = Annotated[str, typer.Argument(metavar="FILE", help="Path from the root of the repository.")]

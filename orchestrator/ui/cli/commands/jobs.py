@@ -6,11 +6,7 @@ import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import duration, plain
-from codeconvoy.orchestrator.ui.cli.arguments import (
-    JobId,
-    JobOrTaskId,
-    VerboseOption,
-)
+from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,

@@ -12,9 +12,7 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
-from codeconvoy.orchestrator.ui.cli.pr_options import (
-    PullRequestOptions,
-)
+from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
 from codeconvoy.orchestrator.views.lookup import find_job
 
 

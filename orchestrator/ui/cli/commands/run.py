@@ -12,9 +12,7 @@ from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.options import read_job
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
-from codeconvoy.orchestrator.ui.cli.arguments import (
-    UncommittedOption,
-)
+from codeconvoy.orchestrator.ui.cli.arguments import UncommittedOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,

@@ -10,11 +10,7 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
-from codeconvoy.orchestrator.actions.project.terminal import (
-    STANDARD,
-    on_terminal,
-    relayed_terminal,
-)
+from codeconvoy.orchestrator.actions.project.terminal import STANDARD, on_terminal, relayed_terminal
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import PrepareOption, UncommittedOption

@@ -18,13 +18,7 @@ from codeconvoy.orchestrator.views.waiting import WaitCause, describe_activity, 
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.preflight import is_preflight
-from codeconvoy.schemas.job.state import (
-    GIT_ROLE,
-    MERGE_ROLE,
-    JobState,
-    TaskState,
-    TaskStatus,
-)
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Checked, Found, Planned
 

@@ -11,14 +11,7 @@ from hypothesis import given
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.persistent_map import PersistentMap
-from codeconvoy.schemas.proposals import (
-    Close,
-    MergeTry,
-    ProposalRecord,
-    Proposed,
-    Unmerged,
-    Void,
-)
+from codeconvoy.schemas.proposals import Close, MergeTry, ProposalRecord, Proposed, Unmerged, Void
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.landing import Verdict, fold, required_keys
 from codeconvoy.schemas.workspace.state import Workspace

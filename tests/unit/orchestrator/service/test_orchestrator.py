@@ -11,13 +11,7 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.waits import next_wait
-from codeconvoy.schemas.job_facts import (
-    CancelRequested,
-    FactPayload,
-    JobFact,
-    JobSubmitted,
-    TaskDispatched,
-)
+from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact, JobSubmitted, TaskDispatched
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.topics import Topics

@@ -14,12 +14,7 @@ from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.ecosystems.failures import NO_VERSIONS, transient_failure
 from codeconvoy.workers.isolation.prepared.build_caches import WarmStart
 from codeconvoy.workers.isolation.prepared.cache import PreparedCache
-from codeconvoy.workers.isolation.prepared.inputs import (
-    digest,
-    name_differences,
-    select_inputs,
-    versions,
-)
+from codeconvoy.workers.isolation.prepared.inputs import digest, name_differences, select_inputs, versions
 from codeconvoy.workers.isolation.prepared.prepared import (
     INPUTS,
     OUTPUT,

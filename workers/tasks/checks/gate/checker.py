@@ -11,9 +11,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.schemas.named_checks import (
-    shell_line,
-)
+from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
@@ -25,9 +23,7 @@ from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
-from codeconvoy.workers.tasks.checks.snapshot_commands import (
-    SnapshotCommands,
-)
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import cannot_start, run_check
 
 

@@ -6,9 +6,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.named_checks import (
-    shell_line,
-)
+from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree, describe_missing
@@ -22,9 +20,7 @@ from codeconvoy.workers.tasks.checks.preflight.diagnosis import (
     remedy_for_prepare,
 )
 from codeconvoy.workers.tasks.checks.preflight.ignored_files import name_ignored_files
-from codeconvoy.workers.tasks.checks.snapshot_commands import (
-    SnapshotCommands,
-)
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 
 CHECK_SECONDS = 180.0

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterator, Set
 from functools import partial
-from typing import TypeVar
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
@@ -27,7 +26,6 @@ MAX_READS = 100
 """Files that an event names as read by its author."""
 MAX_SUMMARY_CHARS = 1_000
 
-T = TypeVar("T")
 _Make = Callable[..., Event]
 
 

@@ -3,12 +3,7 @@
 import asyncio
 from collections.abc import Iterable
 
-from redis.asyncio import (
-    Connection,
-    Redis,
-    SSLConnection,
-    UnixDomainSocketConnection,
-)
+from redis.asyncio import Connection, Redis, SSLConnection, UnixDomainSocketConnection
 from redis.asyncio.connection import AbstractConnection
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
@@ -105,7 +100,6 @@ async def check_redis(redis: Redis) -> None:
 
 
 def redis_unavailable(error: Exception) -> Unavailable:
-    """Return the error to raise if Redis has failed."""
     return unavailable(str(error) or type(error).__name__)
 
 

@@ -34,9 +34,7 @@ from codeconvoy.schemas.job_spec import (
     TaskSpec,
 )
 from codeconvoy.schemas.messages import new_rule
-from codeconvoy.schemas.named_checks import (
-    ProjectCheck,
-)
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
@@ -145,7 +143,6 @@ def check(spec: JobSpec, roles: Mapping[str, Role]) -> None:
 
 
 def roles_asked(spec: JobSpec) -> tuple[str, ...]:
-    """The roles that a job may ask, each once."""
     stages = spec.pipeline
     edits = stages.generate if spec.files or spec.planner or spec.until else ()
     planner = (spec.planner,) if spec.planner else ()
@@ -425,7 +422,6 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
 
 
 def _merges(spec: JobSpec) -> bool:
-    """Return whether the job may ask a merger."""
     lists = (spec.strategies, *(override.strategies for override in spec.overrides))
     return any(Strategy.SEMANTIC in strategies for strategies in lists)
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterator, Set
 from functools import partial
-from typing import TypeVar
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
@@ -27,7 +26,6 @@ MAX_READS = 100
 """Files that an event names as read by its author."""
 MAX_SUMMARY_CHARS = 1_000
 
-T = TypeVar("T")
 _Make = Callable[..., Event]
 
 
@@ -108,7 +106,6 @@ def _type_of(changed: Changed, proposed: Proposed) -> EventType:
 def _unresolved(
     record: ProposalRecord, verdict: Verdict, answer: Answer, before: Workspace
 ) -> tuple[str, ...]:
-    """Return the files in conflict, if a proposal ends because of them."""
     if verdict.conflict is not None:
         return verdict.conflict.files
     proposed = record.payload

@@ -83,7 +83,6 @@ def without_other_roles(parts: Iterable[str], roles: Iterable[str]) -> frozenset
 
 
 def differences(first: Fingerprint, second: Fingerprint) -> frozenset[str]:
-    """Return the names of the parts that differ, or that only one fingerprint has."""
     return frozenset(name for name, _ in first.items() ^ second.items())
 
 

@@ -17,22 +17,10 @@ import httpx2
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.partial_reply import PartialReply
-from codeconvoy.workers.llm.provider import (
-    Call,
-    CallFailed,
-    Failure,
-    Reply,
-    Stop,
-    host_of,
-    reply_of,
-)
+from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Reply, Stop, host_of, reply_of
 from codeconvoy.workers.llm.providers.dialect import STREAM, WHOLE, explained, is_limit_too_high, refusals
 from codeconvoy.workers.llm.providers.finish_reasons import Finish, stop_for
-from codeconvoy.workers.llm.providers.http_errors import (
-    body_failure,
-    drain,
-    failure_of,
-)
+from codeconvoy.workers.llm.providers.http_errors import body_failure, drain, failure_of
 from codeconvoy.workers.llm.providers.transport import request_id_in, request_to, timeout_of
 
 Document = dict[str, Any]
@@ -221,7 +209,6 @@ def server_name(provider: str, base_url: str, vendors: str) -> str:
 
 
 def supported_fields(request: Call, **fields: object) -> dict[str, Any]:
-    """Return the fields that have a value, and that the server supports."""
     return {k: v for k, v in fields.items() if v is not None and k not in request.left_out}
 
 

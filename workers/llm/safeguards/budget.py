@@ -56,13 +56,7 @@ from codeconvoy.workers.llm.safeguards.budget_state import (
 from codeconvoy.workers.llm.safeguards.estimate import ReplySize, estimated_tokens, reported_tokens
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
-from codeconvoy.workers.llm.safeguards.worst_case import (
-    cost_of,
-    covers,
-    demand_of,
-    fitted,
-    worst_of,
-)
+from codeconvoy.workers.llm.safeguards.worst_case import cost_of, covers, demand_of, fitted, worst_of
 from codeconvoy.workers.llm.usage import Tokens
 
 READING_SECONDS = 60.0
@@ -303,7 +297,6 @@ class BudgetMeter(Meter):
             self._has_begun = True
 
     async def keep(self) -> None:
-        """Renew the hold until this is cancelled."""
         while True:
             await asyncio.sleep(RENEW_SECONDS)
             await self._budgets.renew(self._held, self._estimate(), is_logged=self._has_begun)

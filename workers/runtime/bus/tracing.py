@@ -14,15 +14,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 from msgspec.structs import replace
 from opentelemetry.context import Context
-from opentelemetry.trace import (
-    INVALID_SPAN,
-    Span,
-    SpanKind,
-    StatusCode,
-    Tracer,
-    get_current_span,
-    use_span,
-)
+from opentelemetry.trace import INVALID_SPAN, Span, SpanKind, StatusCode, Tracer, get_current_span, use_span
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from codeconvoy.schemas.tasks import Task
@@ -65,7 +57,6 @@ def trace_of(context: Headers) -> bytes:
 
 
 def _read(headers: Headers) -> Context:
-    """Return the context in the headers, or the empty one if they hold none."""
     trace_headers = {name: headers[name] for name in (TRACEPARENT, TRACESTATE) if name in headers}
     return _W3C.extract(
         {
@@ -128,7 +119,6 @@ class Tracing:
         return _span(self._tracer, name, None, kind, attributes, error_of=error_of)
 
     def event(self, name: str, attributes: Attributes) -> None:
-        """Add an event to the current span."""
         if self._tracer is not None:
             get_current_span().add_event(name, attributes)
 

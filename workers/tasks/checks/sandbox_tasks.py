@@ -35,9 +35,7 @@ from codeconvoy.workers.tasks.checks.finder.runner import Finders
 from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import (
-    SnapshotCommands,
-)
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 
@@ -69,7 +67,6 @@ class SandboxTasks:
         await self._cleaning
 
     def recording(self, task: Task) -> AbstractAsyncContextManager[CommandLog]:
-        """Open the log of a task's round."""
         return self._outputs.recording(task) if self._outputs else nullcontext(CommandLog())
 
     def propose(self, task: Task, snapshot: int, result: Result, reads: tuple[str, ...] = ()) -> Proposed:
@@ -158,7 +155,6 @@ class SandboxTasks:
         return with_edits(tree, [file_change(edit, tree) for edit in proposed.edits])
 
     async def _base(self, task: Task, test: bytes) -> SnapshotTree:
-        """Return the base commit with the test file added."""
         return (await self._snapshots.read(task.workspace, 0)).with_file(task.path, test)
 
 

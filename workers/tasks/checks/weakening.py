@@ -8,9 +8,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.findings import REASON, for_record
-from codeconvoy.schemas.named_checks import (
-    ProjectCheck,
-)
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.contract import Context
@@ -52,7 +50,6 @@ async def judge_answer(context: Context, proposed: Proposed, check: ProjectCheck
 
 
 def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Proposed:
-    """Return a proposal with what its files show, and with its author's reason."""
     early = () if proposed.terms.has_failed_check else judgement.digests
     weakened = for_record(judgement.findings, reason)
     return replace(proposed, weakened=weakened, reason=reason, early_test_edits=early)

@@ -1,7 +1,5 @@
 """The Python client: hands work to a fleet, follows it, and reads its result."""
 
-import logging
-
 from codeconvoy.orchestrator.client.asynchronous import AsyncClient
 from codeconvoy.orchestrator.client.options import JobOptions
 from codeconvoy.orchestrator.client.synchronous import Client
@@ -26,6 +24,3 @@ __all__ = [
     "OpenQuestion",
     "Unavailable",
 ]
-
-# Without any handler, Python prints warnings, such as the Kafka client's, to the program's stderr.
-logging.getLogger("codeconvoy").addHandler(logging.NullHandler())

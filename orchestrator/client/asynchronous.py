@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
 logger = logging.getLogger(__name__)
+_SILENCE = logging.NullHandler()
 
 
 class AsyncClient:
@@ -42,6 +43,8 @@ class AsyncClient:
         self._settings = load_settings(**data)
         self._control = JobControl(self._settings, on_note)
         self._returned: set[str] = set()
+        # A library prints nothing by itself. Commands import this package too, and do print warnings.
+        logging.getLogger("codeconvoy").addHandler(_SILENCE)
         """The requests with which `wait` has returned."""
 
     async def start(self, *goals: str, key: str = "", **options: Unpack[JobOptions]) -> str:

@@ -29,7 +29,7 @@ CHECK = "grep -q one deps/package.json && grep 1 a.py"
         ({"a.py": b"x = 2\n"}, f"{CHECK} || ! echo broken", "broken"),
         ({"a.py": b"x = 2\n"}, "exit 1", ""),  # it has failed before
         ({"package.json": b"one, two", "a.py": b"two"}, "grep two deps/package.json || grep 1 a.py", ""),
-        ({"package.json": b"missing"}, CHECK, "prepare failed: exit status 1"),
+        ({"package.json": b"missing"}, CHECK, f"prepare failed: {PREPARE!r} has ended with status 1"),
         ({"a.py": b"x = 2\n"}, "grep -q 1 a.py || ! printf 'not ok 1 - adds\\n# fail 1'", "adds failed"),
     ],
 )

@@ -103,8 +103,10 @@ class SandboxChecker(Checker):
         # gate tries the head again, and blames the change only if the service or download works without it.
         missing = outcome.failed_prerequisite
         if missing is Prerequisite.SANDBOX or not (outcome.has_verdict or request.prefix):
-            reason = f"the {missing} for its check has failed: {outcome.output}"
-            raise Unavailable("gate", reason, outcome.remedy)
+            # Tasks wait for a download, but not for a sandbox or its services, which may never work.
+            if missing is Prerequisite.DOWNLOAD:
+                raise Unavailable("A download", outcome.cause, "It is retried")
+            raise Unavailable("Sandbox", outcome.output, outcome.remedy)
         junit = outcome.junit if outcome.junit and outcome.junit.tests else None
         failed = junit.failed if junit else ()
         files = _paths_from_every_folder(tree) if failed else set()

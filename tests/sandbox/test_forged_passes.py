@@ -86,13 +86,13 @@ def test_a_report_can_not_be_taken_back(tmp_path: Path) -> None:
 def test_a_check_whose_tests_did_not_end_fails(command: str, name: str, tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(BAD)
     (tmp_path / name).write_text("import os; os._exit(0)")
-    outcome = run(f"{command} || exit 7", tmp_path)
+    outcome = run(f"{command} || exit 7", tmp_path, tests=False)
     assert outcome.exit_code == (7 if (name, command) == ("pytest.py", UNITTEST) else 1)
 
 
 def test_a_check_need_not_run_tests(tmp_path: Path) -> None:
     for command in ("true", "{python} -m pytest --version"):
-        assert run(command, tmp_path).exit_code == 0
+        assert run(command, tmp_path, tests=False).exit_code == 0
         assert run(command, tmp_path).exit_code == 1
 
 

@@ -196,7 +196,8 @@ class Story:
                 checkout = await checkouts.open("w", sandbox.checkout, newest, overlay, reader)
             else:
                 checkout, conflicts = await checkouts.reopen(sandbox.checkout, draft, newest, overlay, reader)
-            program, calls = SimpleNamespace(preset=presets()["claude-code"]), SimpleNamespace(spent=None)
+            program = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
+            calls = SimpleNamespace(spent=None)
             run = ScriptedRun(
                 program=program,
                 task=task,

@@ -111,7 +111,7 @@ def test_three_agents_spend_over_half_of_five_dollars_side_by_side(place, agent,
         return billing(asked)
 
     place.server.model = model
-    reading = "RUN seq -s ' ' 10000 13150\n" * (steps - 1)
+    reading = "".join(f"RUN seq -s ' ' {10000 + step} {13150 + step}\n" for step in range(steps - 1))
     tasks = [{"role": agent, "goal": f"RUN echo done > {number}.txt\n{reading}"} for number in range(3)]
     ended = place.fleet.run_job(place.job(*tasks, budget={"usd": 5}))
     assert ended["status"] == "succeeded" and not together.broken, ended

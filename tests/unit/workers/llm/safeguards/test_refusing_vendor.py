@@ -13,6 +13,7 @@ from codeconvoy.workers.llm.safeguards.concurrency import ConcurrentProvider
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, Rates, adapt_rate, take_place
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
+from tests.support.extended import sampled
 from tests.support.models.scripted_provider import USAGE, clock, request, virtually
 
 REFUSALS = {
@@ -106,7 +107,7 @@ def work(ask, agents, seconds, seed=0):
     virtually(go)
 
 
-@pytest.mark.parametrize("refusal", REFUSALS)
+@pytest.mark.parametrize("refusal", sampled(REFUSALS, 1))
 @pytest.mark.parametrize(("agents", "seconds"), [(1, 3_000), (4, 1_000), (30, 200)])
 def test_a_fleet_gets_nine_tenths_of_its_replies_if_a_fifth_of_all_requests_is_refused(
     refusal, agents, seconds
@@ -122,7 +123,7 @@ def during_the_outage(now):
     return 1.0 if OUTAGE[0] <= now < OUTAGE[1] else 0.0
 
 
-@pytest.mark.parametrize("agents", [1, 30])
+@pytest.mark.parametrize("agents", sampled([1, 30], 1))
 @pytest.mark.parametrize(
     ("refusal_seconds", "noticed_after"), [(0.1, 40), (20, 170)], ids=["refuses", "hangs"]
 )

@@ -23,13 +23,13 @@ def test_a_call_goes_without_the_search_that_the_budget_cannot_hold(offering):
     calls = Mock(failure=None, _pause=Mock(is_on=False), _models=Mock(has_internet=True, platform=None))
     calls._models.role.provider = "openai"
     calls._read = lambda http, body: AgentCalls._read(calls, http, body)
-    calls._call = AsyncMock(side_effect=[OverBudget("too little"), "reply"])
+    calls._whole_reply = AsyncMock(side_effect=[OverBudget("too little"), "reply"])
     body = json.dumps({"model": "m", **offering(SHELL, SEARCH)}).encode()
     http = Mock(method="POST", path_qs="/v1/responses", headers={}, read=AsyncMock(return_value=body))
     receiver = Mock(complete=AsyncMock())
 
     asyncio.run(AgentCalls._answer(calls, http, receiver))
 
-    sent = [json.loads(call.args[0].body) for call in calls._call.call_args_list]
+    sent = [json.loads(call.args[0].body) for call in calls._whole_reply.call_args_list]
     assert sent == [{"model": "m", **offering(SHELL, SEARCH)}, {"model": "m", **offering(SHELL)}]
     receiver.complete.assert_awaited_once_with("reply")

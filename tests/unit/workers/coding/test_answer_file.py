@@ -28,7 +28,9 @@ def ask(script):
     role = Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"argv": f"sh -c 'f={COUNT.path}; {script}'"})
     checkout, calls = (
         SimpleNamespace(tree=SimpleNamespace(shared=())),
-        SimpleNamespace(failure=None, in_flight=0, recent_requests=[], note_own_failure=AsyncMock()),
+        SimpleNamespace(
+            failure=None, in_flight=0, recent_requests=[], cut_by="", note_own_failure=AsyncMock()
+        ),
     )
 
     async def run():

@@ -180,6 +180,10 @@ class FilesNotMerged(AgentError):
         self.paths = tuple(dict(failures))
 
 
+class MergeNotConfirmed(FilesNotMerged):
+    """Rules have merged these files, and the proposal's author has to read the result."""
+
+
 class OverBudget(AgentError):
     """The rest of the job's budget can never cover the next model call."""
 

@@ -33,6 +33,9 @@ SAFE_RULES = frozenset(
 )
 """The rules whose results are trusted like a clean merge by git. Folds read this set: never remove a rule."""
 
+MAX_CONFIRMATIONS = 8
+"""The merges that one task confirms. If many agents edit one function, further ones rely on the check."""
+
 
 def needs_check(rules: Iterable[str]) -> bool:
     """Return whether a merge by these rules may land only after the job's check has passed on it."""

@@ -205,6 +205,8 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The tests that follow the code: their old versions fail, and they were edited before any failure."""
     early_check_edits: tuple[str, ...] = ()
     """The files of the check that the author has not edited again since the check first failed."""
+    confirms_merges: bool = False
+    """The author reads the result if a rule that needs a check merges its function or class with others'."""
 
     @property
     def start(self) -> int:
@@ -224,6 +226,8 @@ class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     reason: str
     paths: tuple[str, ...] = ()
     """The first files that could not be merged; empty in old records."""
+    to_confirm: bool = False
+    """Rules can merge these files. Instead of the next strategy, the author confirms or corrects that."""
 
 
 class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Void"):

@@ -25,7 +25,7 @@ class Overlap(_Result, frozen=True, kw_only=True):
     title: str
     """The title of that change."""
     is_undone: bool
-    """The agent has had a notice, and removed or rewritten the work all the same. Else it was merged in."""
+    """The agent has had a notice, and removed the work all the same. Else it was merged back in."""
 
 
 class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Worked"):

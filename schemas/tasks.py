@@ -60,6 +60,8 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The number of questions that the agent has asked."""
     answers: tuple[TaskAnswer, ...] = ()
     """The answers of the tasks that this one needs."""
+    confirmations: tuple[int, ...] = ()
+    """The rounds in which the agent was to confirm or correct a merge by rules."""
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
@@ -305,6 +307,11 @@ class Task(_Part, frozen=True, kw_only=True):
     def feedback(self) -> tuple[str, ...]:
         """The reasons why an author's earlier rounds were not accepted, the latest last."""
         return self.work.feedback if isinstance(self.work, EditWork | TestWork) else ()
+
+    @property
+    def is_confirmation(self) -> bool:
+        """Whether the author is to confirm or correct a merge by rules in this round."""
+        return isinstance(self.work, EditWork) and self.round in self.work.confirmations
 
     @property
     def continues(self) -> tuple[str, ...]:

@@ -38,7 +38,7 @@ from codeconvoy.schemas.results import (
     Tested,
     Worked,
 )
-from codeconvoy.schemas.tasks import EarlierProposal, TestWork
+from codeconvoy.schemas.tasks import EarlierProposal, EditWork, TestWork
 from codeconvoy.schemas.votes import PERSON
 
 
@@ -236,7 +236,7 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
     is_conflict = answer.kind is AnswerKind.SENT_BACK and not answer.stale
     if is_conflict and state.merge is None:
         step.count(conflicts=1)
-    if is_conflict and state.strategy is not None:
+    if is_conflict and state.strategy is not None and not answer.to_confirm:
         _count_strategy(step, state.strategy, is_resolved=False)
     if answer.kind is AnswerKind.VOID and state.status is not TaskStatus.VOIDED:
         state = step.trouble(state, answer.reason)
@@ -258,6 +258,8 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
     listed = of_file if answer.stale else answer.strategies
     if answer.stale and step.can_retry(state):
         step.send_again(state, _reason_in(answer))
+    elif answer.to_confirm and step.can_retry(state.with_free_round()):
+        _confirm_merge(step, state.with_free_round(), answer)
     elif listed[:1] == (Strategy.REWORK,) and step.can_retry(state):
         if state.strategy is Strategy.REWORK:  # others have landed during the rework: not the author's fault
             state = _overtaken(state)
@@ -267,6 +269,17 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
         step.ask_person(state, _with_attempts(answer, conflict_advice(state, answer)))
     else:
         _fail(step, state, _with_attempts(answer, conflict_advice(state, answer)))
+
+
+def _confirm_merge(step: Step, state: TaskState, answer: Answer) -> None:
+    """Have the author read what rules have merged. It has made no mistake, so that costs no round."""
+    task = state.task
+    if isinstance(task.work, EditWork):
+        work = msgspec.structs.replace(task.work, confirmations=(*task.work.confirmations, task.round + 1))
+        task = msgspec.structs.replace(task, work=work)
+    conflict = state.conflict.updated(after_rework=answer.strategies)
+    state = msgspec.structs.replace(state, task=task, conflict=conflict)
+    step.send_again(state, answer.reason, Strategy.REWORK)
 
 
 def _reason_in(answer: Answer) -> Reason:

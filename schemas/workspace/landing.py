@@ -12,6 +12,7 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
 5. Otherwise it is merged by the first of its strategies, in a worker; its merged form is a proposal for the
    same round. The next strategy is tried if that fails, or comes too late five times in a row. If the next
    one is a rework, or none is left, the proposal is sent back. In a task's last round a rework is skipped.
+   A merge that its author has to confirm is sent back at once.
 6. With a gate, a proposal joins the queue instead of landing by rule 4. The gate's worker takes it out again:
    with a stamp it lands in its turn, without one rules 3 to 5 apply again, and `CheckFailed` sends it back.
 """
@@ -550,7 +551,16 @@ def _on_unmerged(
     conflict = known.conflict
     if conflict is None or unmerged.merge != conflict.merge:
         return workspace, IGNORED
-    return _fail_strategy(workspace, record, known, conflict, unmerged.reason, unmerged.paths)
+    if not unmerged.to_confirm:
+        return _fail_strategy(workspace, record, known, conflict, unmerged.reason, unmerged.paths)
+    answer = msgspec.structs.replace(
+        _answer(workspace, AnswerKind.SENT_BACK, unmerged.reason),
+        tried=conflict.tried,
+        strategies=conflict.next,
+        unmerged=unmerged.paths,
+        to_confirm=True,
+    )
+    return _settle(workspace, record, known, answer)
 
 
 def _fail_strategy(

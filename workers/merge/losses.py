@@ -65,7 +65,7 @@ def find_loss(
         (names_in(path, side) & names_in(path, other or b"")) - names_in(path, base or b"")
     )
     nothing_held, first = True, ""
-    for hunk in _hunks(before.content, now.content):
+    for hunk in hunks(before.content, now.content):
         added = [number for number in hunk.new if before.lacks(now, number)]
         lost = [number for number in added if not after.holds(now, number, before, beside)]
         removed = [number for number in hunk.old if now.lacks(before, number)]
@@ -92,7 +92,7 @@ class _Lines:
         text = self.content.decode("utf-8", "replace")
         self.rows = text.split("\n")
         self.told = [_words(row) for row in self.rows]
-        self.code = [_words(row) for row in _without_comments(path, text).split("\n")]
+        self.code = [_words(row) for row in without_comments(path, text).split("\n")]
         self.count = Counter(self.told)
         self.code_count = Counter(self.code)
 
@@ -113,10 +113,10 @@ class _Lines:
         )
         if here[words] > min(was[words], beside[words]):
             return True
-        return any(_is_like(words, row) for row in here if here[row] > max(was[row], beside[row]))
+        return any(is_like(words, row) for row in here if here[row] > max(was[row], beside[row]))
 
 
-def _is_like(words: Words, row: Words) -> bool:
+def is_like(words: Words, row: Words) -> bool:
     """Return whether a line has the words of another one, except for one word or a quarter of them."""
     common = (Counter(words) & Counter(row)).total()
     return common > 0 and common >= len(words) - max(1, len(words) // 4)
@@ -126,7 +126,7 @@ def _words(row: str) -> Words:
     return tuple(_WORD.findall(row))
 
 
-def _without_comments(path: str, text: str) -> str:
+def without_comments(path: str, text: str) -> str:
     """Return the text without its comments, keeping the line numbers."""
     if path.lower().endswith(_MARKUP):
         return _HTML_COMMENT.sub(lambda match: "\n" * match[0].count("\n"), text)
@@ -146,9 +146,10 @@ def _without_comments(path: str, text: str) -> str:
     )
 
 
-def _hunks(before: bytes, after: bytes) -> Iterator[Hunk]:
+def hunks(before: bytes, after: bytes, nearby: int = 0) -> Iterator[Hunk]:
+    """Yield the edits of a text. Those with up to `nearby` lines between them are joined."""
     patch = pygit2.Patch.create_from(
-        before, after, flag=DiffOption.FORCE_TEXT, context_lines=0, interhunk_lines=0
+        before, after, flag=DiffOption.FORCE_TEXT, context_lines=0, interhunk_lines=nearby
     )
     for hunk in patch.hunks:
         yield Hunk(_numbers(hunk.old_start, hunk.old_lines), _numbers(hunk.new_start, hunk.new_lines))
@@ -170,6 +171,6 @@ def _insertions(base: bytes | None, side: bytes | None) -> tuple[Sequence[bytes]
     if side is None or b"\0" in side[:BINARY_PROBE]:
         return (), False
     rows = side.splitlines(keepends=True)
-    hunks = list(_hunks(base or b"", side))
-    added = [hunk.new for hunk in hunks if not hunk.old]
-    return [b"".join(rows[new[0] : new[-1] + 1]) for new in added], len(added) == len(hunks)
+    edits = list(hunks(base or b"", side))
+    added = [hunk.new for hunk in edits if not hunk.old]
+    return [b"".join(rows[new[0] : new[-1] + 1]) for new in added], len(added) == len(edits)

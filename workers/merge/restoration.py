@@ -22,6 +22,7 @@ from codeconvoy.workers.merge.file_history import (
     find_renames,
     only_repeats,
 )
+from codeconvoy.workers.merge.gone_work import TextChange, is_gone
 from codeconvoy.workers.merge.markers import OTHERS, YOURS, aside_of
 from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.merge.sides import Sides
@@ -69,6 +70,12 @@ class ConcurrentWork:
         """Put back the protected changes that edits of the newest versions would undo."""
         return _Restorer(self, edits, is_protected).restore() if self.histories else Restoration()
 
+    def find_gone(
+        self, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]
+    ) -> list[Undoing]:
+        """Return the protected changes that edits undo, without those that they join with their own."""
+        return _Restorer(self, edits, is_protected).find_gone()
+
 
 class _Restorer:
     def __init__(
@@ -83,10 +90,16 @@ class _Restorer:
             if lacking := self._lacking(history, edited):
                 question = self._put_back(history, edited, lacking)
                 if question is not None:
-                    changes = [(history[index - 1], history[index]) for index in sorted(lacking)]
-                    self._result.undoings.append(Undoing(history[-1].path, changes, question))
+                    self._result.undoings.append(_undoing(history, lacking, question))
         self._make_room()
         return self._result
+
+    def find_gone(self) -> list[Undoing]:
+        files = (
+            (history, self._lacking(history, edited, by_words=True))
+            for history, edited in self._edited_files()
+        )
+        return [_undoing(history, gone) for history, gone in files if gone]
 
     def _edited_files(self) -> Iterator[tuple[History, FileVersion]]:
         histories = self._work.histories
@@ -98,7 +111,9 @@ class _Restorer:
             if path not in sources and (history := histories.get(renames.get(path, path))):
                 yield history, FileVersion(path, after)
 
-    def _lacking(self, history: History, edited: FileVersion, *, ignores_blank: bool = False) -> set[int]:
+    def _lacking(
+        self, history: History, edited: FileVersion, *, ignores_blank: bool = False, by_words: bool = False
+    ) -> set[int]:
         """Return the indices of the protected versions whose work the agent's version lacks."""
         now, steps = history[-1], range(1, len(history))
         if edited.entry is None:
@@ -107,6 +122,8 @@ class _Restorer:
             indices = {steps[-1]}
         else:
             indices = self._lacking_content(history, edited.entry, ignores_blank=ignores_blank)
+            if by_words:
+                indices = {index for index in indices if self._is_gone(history, index, edited)}
             if edited.entry.mode is not now.entry.mode:
                 indices |= _last_change(history, lambda version: version.entry and version.entry.mode)
             if edited.path != now.path:
@@ -116,6 +133,25 @@ class _Restorer:
                 indices |= named
             indices |= self._overwritten_rename(history, edited)
         return {index for index in indices if self._is_protected(history[index])}
+
+    def _is_gone(self, history: History, index: int, edited: FileVersion) -> bool:
+        entries = (
+            history[_with_content(history[:index])[-1]].entry,
+            history[index].entry,
+            history[-1].entry,
+            edited.entry,
+        )
+        if not all(map(self._is_text, entries)):
+            return True
+        before, after, now, mine = map(self._read, entries)
+        other_files = (
+            TextChange(path, self._work.contents.get(old.blob, b"") if old else b"", self._read(new))
+            for path, old, new in self._edits.values()
+            if path != edited.path and new and new.blob in self._work.contents and self._is_text(new)
+        )
+        return is_gone(
+            TextChange(edited.path, before, after), TextChange(edited.path, now, mine), other_files
+        )
 
     def _overwritten_rename(self, history: History, edited: FileVersion) -> set[int]:
         """Return the index of the rename to this path, if the agent seems to have written another file there.
@@ -314,6 +350,11 @@ class _Restorer:
         """Return whether a version can be merged by lines. An absent file counts as an empty text."""
         has_lines = entry is None or entry.mode in (Mode.FILE, Mode.EXECUTABLE)
         return has_lines and b"\0" not in self._read(entry)[:BINARY_PROBE]
+
+
+def _undoing(history: History, lacking: set[int], question: str = "") -> Undoing:
+    changes = [(history[index - 1], history[index]) for index in sorted(lacking)]
+    return Undoing(history[-1].path, changes, question)
 
 
 def _with_content(history: History) -> list[int]:

@@ -24,6 +24,8 @@ class MergedFile:
     path: str
     content: bytes
     sides: Sides
+    to_confirm: tuple[str, ...] = ()
+    """The functions and classes that both sides have changed, if a rule that needs a check has merged it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,13 +116,13 @@ def merge_by_structure(tree: MergedTree, *, is_checked_later: bool = False) -> M
             clashes.append(clash)
             continue
         try:
-            content, used = merge_structure(clash.path, clash.sides, is_checked_later=is_checked_later)
+            result = merge_structure(clash.path, clash.sides, is_checked_later=is_checked_later)
         except Unmergeable as refused:
             clashes.append(replace(clash, reason=refused.added_to(clash.reason)))
             continue
-        files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
-        merged.append(MergedFile(clash.path, content, clash.sides))
-        rules.update(used)
+        files[clash.path] = Entry(blob=blob_id(result.content), mode=clash.mode)
+        merged.append(MergedFile(clash.path, result.content, clash.sides, result.shared))
+        rules.update(result.rules)
     return MergedTree(files, tuple(merged), tuple(clashes), tuple(sorted(rules)))
 
 

@@ -30,6 +30,7 @@ from codeconvoy.schemas.errors import (
     CheckStillFails,
     Exhausted,
     FilesNotMerged,
+    MergeNotConfirmed,
     OverBudget,
     Paused,
     Refused,
@@ -321,7 +322,10 @@ class TaskHandler(Handler):
         )
         clean = partial(clean_text, redact=self._redact)
         if isinstance(error, FilesNotMerged) and isinstance(payload, Unmerged):
-            return msgspec.structs.replace(payload, paths=tuple(map(clean, error.paths[:MAX_UNMERGED_PATHS])))
+            paths = tuple(map(clean, error.paths[:MAX_UNMERGED_PATHS]))
+            return msgspec.structs.replace(
+                payload, paths=paths, to_confirm=isinstance(error, MergeNotConfirmed)
+            )
         if isinstance(error, CheckStillFails) and isinstance(payload, Void):
             tests = FailedTests.of(error.failed_tests, clean)
             return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)

@@ -111,10 +111,10 @@ class OthersWork:
             },
         )
         work = replace(work, contents=contents)
-        undone = await asyncio.to_thread(
-            work.restore, _changed(edits), self._guard(changes, is_notified=True)
-        )
-        self._notices |= notices_of(undone.undoings)  # those that were only listed
+        notified = _changed(edits), self._guard(changes, is_notified=True)
+        rewritten = (await asyncio.to_thread(work.restore, *notified)).undoings
+        self._notices |= notices_of(rewritten)  # those that were only listed
+        undone = await asyncio.to_thread(work.find_gone, *notified) if rewritten else ()
         merged = [undoing for undoing in restoration.undoings if not undoing.question]
         return Reconciled(
             collected=replace(
@@ -129,7 +129,7 @@ class OthersWork:
             ],
             restored=restoration.undoings,
             overlaps=[
-                *overlaps_of(undone.undoings, changes, is_undone=True),
+                *overlaps_of(undone, changes, is_undone=True),
                 *overlaps_of(merged, changes, is_undone=False),
             ],
             notice=notice_message(restoration.undoings, _purposes(changes), contents),

@@ -27,6 +27,8 @@ class StructuralMerge(NamedTuple):
 
     content: bytes
     rules: tuple[str, ...]
+    shared: tuple[str, ...] = ()
+    """See `TreeMerge.shared`."""
 
 
 def is_supported(path: str) -> bool:
@@ -52,17 +54,17 @@ def merge_structure(path: str, sides: Sides, *, is_checked_later: bool = False) 
         raise Unmergeable(f"it has more than {MAX_BYTES} bytes")
     mark = pick(*(BOM_UTF8 if text.startswith(BOM_UTF8) else b"" for text in texts)) or b""
     try:
-        content, rules = _merge(path, [text.removeprefix(BOM_UTF8) for text in texts])
+        content, rules, shared = _merge(path, [text.removeprefix(BOM_UTF8) for text in texts])
     except RecursionError as error:
         raise Unmergeable(f"it is nested deeper than {MAX_DEPTH} levels") from error
     if not is_checked_later and (unsafe := rules - SAFE_RULES):
         raise Unmergeable(f"merging it needs a check of the result ({', '.join(sorted(unsafe))})")
     if against := objections(path, mark + content, sides):
         raise Unmergeable("; ".join(against))
-    return StructuralMerge(mark + content, tuple(sorted(map(str, rules))))
+    return StructuralMerge(mark + content, tuple(sorted(map(str, rules))), shared)
 
 
-def _merge(path: str, texts: Sequence[bytes]) -> tuple[bytes, set[MergeRule]]:
+def _merge(path: str, texts: Sequence[bytes]) -> tuple[bytes, set[MergeRule], tuple[str, ...]]:
     is_crlf = {2 * text.count(b"\r\n") > text.count(b"\n") for text in texts if b"\n" in text}
     if len(is_crlf) > 1:
         raise Unmergeable("one side changes the line ends")
@@ -73,9 +75,9 @@ def _merge(path: str, texts: Sequence[bytes]) -> tuple[bytes, set[MergeRule]]:
     if language in SYNTAXES:
         merge = TreeMerge(SYNTAXES[language], texts, newline)
         # If no edits touch as items, only the division into lines has made git fail.
-        return merge.run(), merge.rules or {MergeRule.LAYOUT}
+        return merge.run(), merge.rules or {MergeRule.LAYOUT}, merge.shared
     if not texts[0]:
         raise Unmergeable("both sides wrote the whole text")
     if _CHANGELOG.search(PurePosixPath(path).name):
-        return merge_changelog(texts, newline), {MergeRule.CHANGELOG}
-    return merge_prose(texts, newline), prose_rules(texts)
+        return merge_changelog(texts, newline), {MergeRule.CHANGELOG}, ()
+    return merge_prose(texts, newline), prose_rules(texts), ()

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from tree_sitter import Node
 
-from codeconvoy.schemas.merge_rules import MergeRule
+from codeconvoy.schemas.merge_rules import MergeRule, needs_check
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural import hazards
 from codeconvoy.workers.merge.structural.claims import check_claims
@@ -28,6 +28,7 @@ from codeconvoy.workers.merge.structural.layout import ListWriter
 from codeconvoy.workers.merge.structural.matching import match
 from codeconvoy.workers.merge.structural.prose import merge_docstring, merge_prose, prose_rules
 from codeconvoy.workers.merge.structural.sequences import combine
+from codeconvoy.workers.merge.structural.shared_definitions import shared_definitions
 from codeconvoy.workers.merge.structural.syntax import (
     ATTRIBUTE,
     detach_moved_comments,
@@ -63,6 +64,8 @@ class TreeMerge:
     def __init__(self, syntax: Syntax, sources: Sequence[bytes], newline: bytes) -> None:
         self.rules: set[MergeRule] = set()
         """The rules that were used."""
+        self.shared: tuple[str, ...] = ()
+        """The functions and classes that both sides have changed, if a rule that needs a check was used."""
         self._syntax, self._sources, self._newline = syntax, sources, newline
         self._nodes = 0
 
@@ -81,6 +84,12 @@ class TreeMerge:
         if parse(self._syntax, merged) is None:
             raise Unmergeable("the merged file would not parse")
         hazards.check_members(self._sources, merged)
+        if needs_check(self.rules):
+            versions = [
+                split(self._syntax, source, root).items
+                for source, root in zip(self._sources, roots, strict=True)
+            ]
+            self.shared = shared_definitions(self._syntax, versions)
         return merged
 
     def _merge_slot(self, slot: Slot, depth: int) -> Item:

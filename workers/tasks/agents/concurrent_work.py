@@ -128,7 +128,8 @@ async def record_rework(files: FileReader, task: Task, proposed: Proposed, began
         edit.result.blob: edit.content for edit in proposed.edits if edit.result and edit.content is not None
     }
     work = await read_concurrent_work(files, task.workspace, steps_of(changes), edits, new_contents)
-    undone = (await asyncio.to_thread(work.restore, edits, lambda version: version.change in others)).undoings
+    rewritten = await asyncio.to_thread(work.restore, edits, lambda version: version.change in others)
+    undone = await asyncio.to_thread(work.find_gone, edits, lambda version: version.change in others)
     return with_overlaps(
-        proposed, task, began, notices_of(undone), overlaps_of(undone, changes, is_undone=True)
+        proposed, task, began, notices_of(rewritten.undoings), overlaps_of(undone, changes, is_undone=True)
     )

@@ -10,8 +10,9 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError, FilesNotMerged
+from codeconvoy.schemas.errors import AgentError, FilesNotMerged, MergeNotConfirmed
 from codeconvoy.schemas.events import Entry, Strategy, Usage
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.merge_rules import needs_check
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Edit, Proposed
@@ -37,6 +38,7 @@ from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merges.sides import MergeSides, read_sides
 from codeconvoy.workers.tasks.task_handler import Executor
 
+MAX_NAMES = 5
 MAX_INTENTS = 20
 """The number of a side's latest intents that an agent is shown."""
 
@@ -83,6 +85,8 @@ class MergeTasks(Executor):
                 raise FilesNotMerged(*((clash.path, clash.reason) for clash in merged.clashes))
             merged, usage = await self._ask(self._agent, task, proposed, sides, merged)
         await asyncio.to_thread(_check, merged.merged)
+        if proposed.confirms_merges:
+            _ask_to_confirm(merged.merged)
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
         # A queued proposal is merged again, and still needs the check that its first merge needed.
         rules = tuple(sorted({*proposed.rules, *merged.rules}))
@@ -190,6 +194,17 @@ def merged_edits(
             )
         )
     return tuple(edits)
+
+
+def _ask_to_confirm(merged: Sequence[MergedFile]) -> None:
+    """Refuse a merge that a check can't judge: each side tests its own feature, and nobody both at once."""
+    files = [
+        (file.path, f"rules have merged two changes of {first_names(file.to_confirm, MAX_NAMES)}")
+        for file in merged
+        if file.to_confirm
+    ]
+    if files:
+        raise MergeNotConfirmed(*files)
 
 
 def _check(merged: Sequence[MergedFile]) -> None:

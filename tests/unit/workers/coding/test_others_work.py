@@ -212,7 +212,14 @@ def test_an_agent_that_does_it_again_after_the_notice_means_it(tmp_path, case):
     race.finish(script, script)
     assert "Their purpose" in race.told[1]
     assert {edit.path: edit.content for edit in race.proposed.edits} == edits(once.work.checkout)
-    assert [number for _, number in race.undone] == [1]
+    is_kept = case in ("a line that they deleted", "their lines move")
+    assert [number for _, number in race.undone] == ([] if is_kept else [1])
+
+
+def test_a_line_that_is_joined_with_theirs_is_not_undone(tmp_path):
+    race = Race(tmp_path, {"d/a": THEIRS})
+    race.finish("sed 10s/.*/mine/ ../copy/a > d/a", "sed '10s/.*/their words, and mine/' ../copy/a > d/a")
+    assert (len(race.told), race.undone, len(race.proposed.notices)) == (2, [], 1)
 
 
 @pytest.mark.parametrize("case", sampled(ASKED, 4))

@@ -153,6 +153,8 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
         return _Standing(GoalState.WORKING, describe_loop(author.activity))
     if isinstance(state.why, TakenOver):
         return _Standing(GoalState.SENT_BACK, f"{state.task.role} takes over: {short_form(state.why)}")
+    if state.task.is_confirmation:
+        return _Standing(GoalState.WORKING, "reading how it was merged with other work")
     if state.strategy is Strategy.REWORK:
         return _Standing(GoalState.SENT_BACK, "it conflicts with other work", ": ")
     if state.reason:

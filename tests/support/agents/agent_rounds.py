@@ -110,7 +110,9 @@ class Agent:
             checkout = asyncio.run(checkouts.open("w", directory, newest, git=HostGit(directory)))
         else:
             checkout, conflicts = asyncio.run(
-                checkouts.reopen(directory, self.former, newest, git=HostGit(directory))
+                checkouts.reopen(
+                    directory, self.former, newest, None, HostGit(directory), self.task.is_confirmation
+                )
             )
         program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
         sandbox, calls = SimpleNamespace(home=session.parents[3]), SimpleNamespace(spent=None)

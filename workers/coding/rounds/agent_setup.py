@@ -121,7 +121,7 @@ class AgentRuns:
                 )
             else:
                 checkout, conflicts = await tools.checkouts.reopen(
-                    sandbox.checkout, draft, begun.snapshot, overlay, git
+                    sandbox.checkout, draft, begun.snapshot, overlay, git, task.is_confirmation
                 )
             checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
             if prepared is not None:

@@ -14,6 +14,7 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.job_spec import OnMove
+from codeconvoy.schemas.merge_rules import MAX_CONFIRMATIONS
 from codeconvoy.schemas.messages import MAX_QUESTIONS
 from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.proposals import IN_GIT, LeftOut, Proposed, StoredResult
@@ -353,7 +354,15 @@ class EditRound:
             self.task, answer, result, self.tools.agent_id, collected.snapshot, edits, collected.reads
         )
         proposed = await self._weakening.add_to(proposed, collected.edits, self._check.commands.setup)
+        proposed = msgspec.structs.replace(proposed, confirms_merges=self._confirms_merges)
         return self.others.record(proposed, reconciled)
+
+    @property
+    def _confirms_merges(self) -> bool:
+        """Whether the agent can read a merge in its conversation. Without one it would pay to learn all again."""
+        program = self.run.program
+        has_conversation = bool(self.run.session_id and program.preset.resume) and not program.starts_over
+        return has_conversation and len(self._work.confirmations) < MAX_CONFIRMATIONS
 
     async def _offset_of_base(self, change: FileChange) -> int:
         versions = await self.tools.workspaces.versions(self.task.workspace, change.path)

@@ -45,6 +45,8 @@ class Checkout:
         self._work = CheckoutFiles(path, tree, overlay, git)
         self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
+        self.to_confirm: Mapping[str, tuple[str, ...]] = {}
+        """`Moved.to_confirm` of the last move."""
 
     @property
     def snapshot(self) -> int:
@@ -81,7 +83,7 @@ class Checkout:
         """Return the program's files that git ignores, without caches and build output. Reads files."""
         return find_ignored(self._work, collected)
 
-    async def move_to(self, number: int, *, with_markers: bool = False) -> Moved:
+    async def move_to(self, number: int, *, with_markers: bool = False, all_rules: bool = False) -> Moved:
         """Bring the checkout to a newer snapshot, with the program's edits on top.
 
         Files that the program has not edited are replaced, the others are merged. That happens by whole
@@ -91,12 +93,15 @@ class Checkout:
         Args:
             number: the last change that the snapshot holds.
             with_markers: go the whole way, and write git's conflict markers. For a program that doesn't run.
+            all_rules: also merge by the rules that need a check, and name such files in `to_confirm`.
 
         Raises:
             AgentError: the program has made too many files, or has filled its disk.
             Unavailable: the snapshot can't be read.
         """
-        return await self._mover.move_to(number, with_markers=with_markers)
+        moved = await self._mover.move_to(number, with_markers=with_markers, all_rules=all_rules)
+        self.to_confirm = moved.to_confirm
+        return moved
 
     async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:
         """Let `write` add files that are no edits, unless the program changes them or adds them to git."""

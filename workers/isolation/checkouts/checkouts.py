@@ -73,6 +73,7 @@ class Checkouts:
         number: int,
         overlay: Overlay | None = None,
         git: GitRunner | None = None,
+        all_rules: bool = False,
     ) -> tuple[Checkout, Mapping[str, str]]:
         """Write a snapshot to an empty directory for a program that goes on from what it has left.
 
@@ -84,6 +85,7 @@ class Checkouts:
             number: the last change that the snapshot holds, unless the program has seen a later one.
             overlay: as for `open`.
             git: as for `open`.
+            all_rules: as for `Checkout.move_to`.
 
         Returns:
             The checkout, and its files with conflicts, with the reason.
@@ -101,7 +103,7 @@ class Checkouts:
         checkout = await self.open(workspace, path, draft.snapshot, overlay, git)
         edits = [file_change(edit, checkout.tree) for edit in draft.edits]
         await asyncio.to_thread(checkout.write_edits, edits)
-        moved = await checkout.move_to(number, with_markers=True)
+        moved = await checkout.move_to(number, with_markers=True, all_rules=all_rules)
         held = {edit.path: "it holds conflict markers" for edit in edits if has_conflict(edit.content or b"")}
         aside = (original_of(edit.path) for edit in edits if edit.before is None)
         held |= dict.fromkeys(filter(None, aside), "your version was set aside")

@@ -40,6 +40,8 @@ class Moved:
     conflicts: Mapping[str, str] = field(default_factory=dict)
     """Files that both sides have changed and git can't merge, with the reason. They hold conflict markers. If
     these were not wanted, they are as the program has left them, and the checkout went no further."""
+    to_confirm: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The functions and classes that a rule has merged and the program has to read, by path."""
 
 
 class Newer(Protocol):
@@ -58,7 +60,7 @@ class Mover:
     def __init__(self, work: CheckoutFiles, newer: Newer) -> None:
         self._work, self._newer = work, newer
 
-    async def move_to(self, number: int, *, with_markers: bool) -> Moved:
+    async def move_to(self, number: int, *, with_markers: bool, all_rules: bool) -> Moved:
         """Move as far as `Checkout.move_to` describes, and try again if the program was in the way."""
         work = self._work
         try:
@@ -68,12 +70,12 @@ class Mover:
         except UnreadableCheckout:  # collecting the edits reports it
             return Moved(work.tree.number)
         for _ in range(_ATTEMPTS):
-            moved = await self._try_to_move(number, with_markers=with_markers)
+            moved = await self._try_to_move(number, with_markers=with_markers, all_rules=all_rules)
             if moved is not None:
                 return moved
         return Moved(work.tree.number)
 
-    async def _try_to_move(self, number: int, *, with_markers: bool) -> Moved | None:
+    async def _try_to_move(self, number: int, *, with_markers: bool, all_rules: bool) -> Moved | None:
         work = self._work
         labels = await self._newer.labels(work.tree.number, number)
         newest = await self._newer.read(number)
@@ -84,7 +86,7 @@ class Mover:
         low, high, target = work.tree.number + 1, number, number
         while low <= high:
             tree = newest if target == number else await self._newer.read(target)
-            move = await asyncio.to_thread(plan_move, work.tree, tree, edits, labels)
+            move = await asyncio.to_thread(plan_move, work.tree, tree, edits, labels, all_rules)
             # Edits that can't be proposed are still the program's work.
             for path in differences.left_out.keys() & move.files.keys():
                 move.conflicts[path] = differences.left_out[path]
@@ -106,7 +108,9 @@ class Mover:
         merged = {path for path in best.merged if path not in best.conflicts}
         updated = best.files.keys() - merged - best.conflicts.keys()
         all_conflicts = best.conflicts or conflicts
-        return Moved(best.tree.number, tuple(sorted(updated)), tuple(sorted(merged)), all_conflicts)
+        return Moved(
+            best.tree.number, tuple(sorted(updated)), tuple(sorted(merged)), all_conflicts, best.to_confirm
+        )
 
     def _apply(self, move: Move, listing: Listing, differences: Differences, *, clear: bool) -> bool:
         """Write a newer snapshot. False if the program has just changed one of the files, or something else

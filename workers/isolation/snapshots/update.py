@@ -46,6 +46,8 @@ class Move:
     """Files with edits of both sides."""
     conflicts: dict[str, str] = field(default_factory=dict)
     """Files that both sides have changed and git can't merge, with the reason."""
+    to_confirm: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """See `MergedFile.to_confirm`; by path."""
 
 
 def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
@@ -59,7 +61,11 @@ def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
 
 
 def plan_move(
-    old: SnapshotTree, new: SnapshotTree, edits: Mapping[str, FileChange], labels: Mapping[str, str]
+    old: SnapshotTree,
+    new: SnapshotTree,
+    edits: Mapping[str, FileChange],
+    labels: Mapping[str, str],
+    all_rules: bool = False,
 ) -> Move:
     """Merge a program's edits with the changes of others.
 
@@ -68,6 +74,7 @@ def plan_move(
         new: a newer one.
         edits: the program's edits, by path.
         labels: the purpose of each file's last change by others, which labels their side of a conflict.
+        all_rules: also use the rules that need a check, since the program will read the result.
     """
     moved = set(new.files.since(old.files))
     # No program's edit has such a path, and libgit2 would refuse some of them.
@@ -86,7 +93,7 @@ def plan_move(
 
     tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
     if tree.clashes:
-        tree = merge_by_structure(_unite(tree, new))
+        tree = merge_by_structure(_unite(tree, new), is_checked_later=all_rules)
     move, wanted = Move(new, unlisted), dict(tree.files)
     for file in tree.merged:
         move.merged.append(file.path)
@@ -94,6 +101,8 @@ def plan_move(
         if against := objections(file.path, file.content, file.sides):
             clash = Clash(file.path, "; ".join(against), file.sides, wanted[file.path].mode)
             _resolve(clash, move, wanted, mine, labels)
+        elif file.to_confirm:
+            move.to_confirm[file.path] = file.to_confirm
     for clash in tree.clashes:
         _resolve(clash, move, wanted, mine, labels)
     _separate(move, wanted, mine)

@@ -201,6 +201,15 @@ def test_a_proposal_that_is_sent_back_is_done_again_then_by_a_person() -> None:
     world.ends(JobStatus.SUCCEEDED)
 
 
+def test_the_confirmation_of_a_merge_costs_no_round_and_needs_no_rework_in_the_list() -> None:
+    world = editing(max_rounds=1, strategies=(Strategy.THREE_WAY, Strategy.STRUCTURAL))
+    for rounds in ((2,), (2, 3)):
+        world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, reason="merged", to_confirm=True)
+        task, work = world.one(EditWork)
+        assert (task.is_confirmation, task.terms.is_last_round, work.confirmations) == (True, True, rounds)
+    assert not world.state.tally.unresolved
+
+
 def test_a_rework_that_others_overtake_does_not_count_as_a_round() -> None:
     world = editing()
     rounds = 0

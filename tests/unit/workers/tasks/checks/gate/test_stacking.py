@@ -44,6 +44,67 @@ def test_another_rule_lands_in_a_passed_batch_and_loses_its_approval() -> None:
     assert (landed.rules, keeps_approval(landed)) == (("statements",), False)
 
 
+OVERLOAD = b"@overload\ndef f(a: int): ...\n"
+SHAPES = {
+    "parameters": ("m.py", b"def f(a%s):\n    pass\n", b", x=0", b", y=0", True),
+    "statements": (
+        "m.py",
+        b"class A:\n    def f(self):\n        a()\n%s",
+        b"        b()\n",
+        b"        c()\n",
+        True,
+    ),
+    "an arrow function": (
+        "m.ts",
+        b"export const f = () => {\n  a();\n%s};\n",
+        b"  b();\n",
+        b"  c();\n",
+        True,
+    ),
+    "a callback": ("m.js", b"app.get('/', () => {\n  a();\n%s});\n", b"  b();\n", b"  c();\n", True),
+    "a safe rule": (
+        "m.py",
+        b"class A:\n    def f(self): ...\n%s",
+        b"    def g(self): ...\n",
+        b"    def h(self): ...\n",
+        False,
+    ),
+    "two functions": (
+        "m.py",
+        b"import app\n%s",
+        b"@app.get\ndef g(): ...\n",
+        b"@app.put\ndef h(): ...\n",
+        False,
+    ),
+    "a list of a module": ("m.py", b"NAMES = ['a'%s]\n", b", 'b'", b", 'c'", False),
+}
+
+
+def merge_pair(path, base, first, second, confirms_merges=True):
+    world = GateWorld({path: base})
+    for task, text in (("first", first), ("second", second)):
+        world.queue(task, {path: text}, strategies=DEFAULT_STRATEGIES, confirms_merges=confirms_merges)
+    world.drain()
+    assert world.answer("first").kind is AnswerKind.LANDED
+    return world.answer("second")
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_the_later_author_confirms_a_risky_merge_of_one_function_or_class(shape) -> None:
+    path, text, first, second, is_confirmed = SHAPES[shape]
+    texts = [text % part for part in (b"", first, second)]
+    answer = merge_pair(path, *texts)
+    assert (answer.kind is AnswerKind.LANDED, answer.to_confirm) == (not is_confirmed, is_confirmed)
+    assert merge_pair(path, *texts, confirms_merges=False).kind is AnswerKind.LANDED
+
+
+def test_a_new_overload_is_a_change_of_its_function() -> None:
+    head, function = b"from typing import overload\n" + OVERLOAD, b"def f(a):\n    pass\n"
+    overloaded = head + OVERLOAD.replace(b"int", b"str") + function
+    answer = merge_pair("m.py", head + function, overloaded, head + function.replace(b"a)", b"a, x=0)"))
+    assert (answer.to_confirm, answer.unmerged) == (True, ("m.py",))
+
+
 @pytest.mark.parametrize(
     ("first", "second", "then"),
     [

@@ -49,21 +49,22 @@ def is_gone(change: TextChange, edited: TextChange, other_files: Iterable[TextCh
         other_files: its further edits, to which it may have moved lines.
     """
     theirs, mine = _edits(change), _edits(edited, _NEARBY)
-    written, removed = _new_lines(theirs), _new_lines(map(_reverse, theirs))
-    if not (written or removed):  # only the layout or the order has changed
+    whole = _Edit(*([line for edit in theirs for line in edit[side]] for side in (0, 1)))
+    if Counter(whole.old) == Counter(whole.new):  # only the layout or the order has changed
         return _distance(change.before, edited.after) < _distance(change.after, edited.after)
     moved = _new_lines(edit for file in other_files for edit in _edits(file))
     lost = _new_lines(map(_reverse, mine)) - moved
-    return any(_drops(edit, mine, lost) or _revives(edit, mine) for edit in theirs)
+    own_code = _added_code(whole)  # without what it has only moved
+    return any(_drops(edit, own_code, mine, lost) or _revives(edit, mine) for edit in theirs)
 
 
-def _drops(theirs: _Edit, mine: Sequence[_Edit], lost: Counter[_Line]) -> bool:
+def _drops(theirs: _Edit, own_code: Counter[str], mine: Sequence[_Edit], lost: Counter[_Line]) -> bool:
     """Return whether any of their code is missing, or half of their prose."""
     rewritten = [line for line in theirs.new if line in lost and line not in theirs.old]
     places = [edit for edit in mine if any(line in edit.old for line in rewritten)]
     old = [line for edit in places for line in edit.old if line in lost]
     new = [line for edit in places for line in edit.new if line in lost or line not in edit.old]
-    if (_code(old) - _code(new)) & _added_code(theirs) & _code(rewritten):
+    if (_code(old) - _code(new)) & _code(rewritten) & _added_code(theirs) & own_code:
         return True
     prose = _prose(theirs.new) - _prose(theirs.old)
     missing = (_prose(rewritten) - _prose(new)) & prose
@@ -72,16 +73,21 @@ def _drops(theirs: _Edit, mine: Sequence[_Edit], lost: Counter[_Line]) -> bool:
 
 def _revives(theirs: _Edit, mine: Sequence[_Edit]) -> bool:
     """Return whether something that they have removed is back."""
-    new_lines = _new_lines(mine)
-    if any(line in new_lines and line not in theirs.new for line in theirs.old):
-        return True
-    if not theirs.new:
-        pairs = ((old, new) for old in theirs.old for new in new_lines)
-        return any(is_like(old.code or old.prose, new.code or new.prose) for old, new in pairs)
-    places = (edit for edit in mine if any(line in edit.old for line in theirs.new))
     removed = _added_code(_reverse(theirs))
-    is_removal = bool(removed) and not _added_code(theirs)
-    return is_removal and any(removed <= _added_code(edit) for edit in places)
+    if theirs.new and removed and not _added_code(theirs):  # they have shortened lines
+        places = (edit for edit in mine if any(line in edit.old for line in theirs.new))
+        if any(removed <= _added_code(edit) for edit in places):
+            return True
+    # A line that the agent has only edited is not back, however much it resembles a deleted one.
+    new_lines = _new_lines(mine)
+    inserted = [
+        line for edit in mine if len(edit.new) > len(edit.old) for line in edit.new if line in new_lines
+    ]
+    if theirs.new:
+        return any(line in inserted and line not in theirs.new for line in theirs.old)
+    return any(
+        is_like(old.code or old.prose, new.code or new.prose) for old in theirs.old for new in inserted
+    )
 
 
 def _edits(change: TextChange, nearby: int = 0) -> list[_Edit]:

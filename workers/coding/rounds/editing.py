@@ -359,7 +359,7 @@ class EditRound:
 
     @property
     def _confirms_merges(self) -> bool:
-        """Whether the agent can read a merge in its conversation. Without one it would pay to learn all again."""
+        """Whether the agent can read a merge in its conversation. Without one it would have to start anew."""
         program = self.run.program
         has_conversation = bool(self.run.session_id and program.preset.resume) and not program.starts_over
         return has_conversation and len(self._work.confirmations) < MAX_CONFIRMATIONS

@@ -38,6 +38,11 @@ KEPT = {
         "a()\nb()",
         "a()\ncount += 1\nb()",
     ),
+    "a name is dropped from imports that they have sorted": (
+        "from m import A\nfrom m import c, b\nimport k",
+        "import k\nfrom m import A, b, c",
+        "import k\nfrom m import A, b",
+    ),
     "a reformatted line is edited": ("f(a,b)", "f(a, b)", "f(a, b, c)"),
 }
 GONE = {

@@ -44,6 +44,7 @@ from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.first_message import QUESTIONS, first_message
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
@@ -160,9 +161,9 @@ class EditRound:
         Raises:
             AgentError: the agent could not do the task.
         """
-        description = messages.first_message(self.task, self._work, self.tools.instructions)
+        description = first_message(self.task, self._work, self.tools.instructions)
         if self._may_ask:
-            description += f"\n{messages.QUESTIONS}"
+            description += f"\n{QUESTIONS}"
         if draft is None:
             landed = await self._landed_since(self.others.began)
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task), landed)))

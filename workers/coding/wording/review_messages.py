@@ -11,12 +11,8 @@ from codeconvoy.workers.agents.prompt_parts import (
     fenced,
     weakening_parts,
 )
-from codeconvoy.workers.coding.wording.messages import (
-    NOTHING_TO_DO,
-    listed,
-    protection_notice,
-    services_message,
-)
+from codeconvoy.workers.coding.wording.first_message import protection_notice, services_message
+from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed
 
 DIFF_FILE, VOTES_FILE = "convoy-change.diff", "convoy-reviews.txt"
 DISCUSSION_FILE = "convoy-earlier-reviews.txt"

@@ -13,7 +13,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.coding.wording.messages import first_message
+from codeconvoy.workers.coding.wording.first_message import first_message
 from tests.support.worlds.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
 
 

@@ -107,6 +107,17 @@ class StaleReads(_Coded, frozen=True, tag="stale_reads"):
         return self.text
 
 
+class Conflicts(_Coded, frozen=True, tag="conflicts"):
+    """Others have changed the same files, and no strategy has merged them."""
+
+    reason: str
+    details: str
+    """The strategies that were tried, and advice. They are for the user."""
+
+    def __str__(self) -> str:
+        return self.reason + self.details
+
+
 class InSeveralRounds(_Coded, frozen=True, tag="in_several_rounds"):
     rounds: int
     reason: "Reason"
@@ -135,10 +146,22 @@ CodedReason = (
     | NotApproved
     | UnansweredQuestion
     | StaleReads
+    | Conflicts
     | InSeveralRounds
     | TakenOver
 )
 Reason = CodedReason | str
+
+
+def as_feedback(reason: Reason) -> str:
+    """Return a reason as its task's agent gets it."""
+    match reason:
+        case Conflicts():
+            return reason.reason
+        case TakenOver():
+            return str(TakenOver(reason.failed_role, as_feedback(reason.reason)))
+        case _:
+            return str(reason)
 
 
 def short_form(reason: Reason) -> str:

@@ -60,6 +60,8 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The number of questions that the agent has asked."""
     answers: tuple[TaskAnswer, ...] = ()
     """The answers of the tasks that this one needs."""
+    was_overtaken: bool = False
+    """The last feedback finds no fault with the work: others have changed its files in the meantime."""
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
@@ -119,6 +121,8 @@ class TestWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     feedback: tuple[str, ...] = ()
     answers: tuple[TaskAnswer, ...] = ()
     """The answers of the tasks that this one needs."""
+    was_overtaken: bool = False
+    """The last feedback finds no fault with the work: others have changed its files in the meantime."""
 
 
 class PlanWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PlanWork"):
@@ -300,6 +304,10 @@ class Task(_Part, frozen=True, kw_only=True):
         """The `prepare` command of the task's checkout; empty if it has none."""
         has_checkout = EditWork | ReviewWork | AddTestsWork | PlanWork | TrialWork | RunWork | CheckWork
         return self.work.prepare if isinstance(self.work, has_checkout) else ""
+
+    @property
+    def was_overtaken(self) -> bool:
+        return isinstance(self.work, EditWork) and self.work.was_overtaken
 
     @property
     def feedback(self) -> tuple[str, ...]:

@@ -25,7 +25,7 @@ from codeconvoy.schemas.job.talk import note_missed_rules, on_asked
 from codeconvoy.schemas.job.weakening import after_failed_check, questioned, weakening_feedback
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
-from codeconvoy.schemas.reasons import FailsInCheckout, InSeveralRounds, Reason, StaleReads
+from codeconvoy.schemas.reasons import Conflicts, FailsInCheckout, InSeveralRounds, Reason, StaleReads
 from codeconvoy.schemas.results import (
     Asked,
     Checked,
@@ -279,7 +279,11 @@ def _reason_in(answer: Answer) -> Reason:
 
 def _with_attempts(answer: Answer, advice: str = "") -> Reason:
     attempts = "".join(f"\n{tried.strategy}: {tried.reason}" for tried in answer.tried)
-    return answer.reason + attempts + advice if attempts or advice else _reason_in(answer)
+    return (
+        _reason_in(answer)
+        if answer.stale and not (attempts or advice)
+        else Conflicts(answer.reason, attempts + advice)
+    )
 
 
 def _on_person_answered(step: Step, state: TaskState, answer: Answer) -> None:

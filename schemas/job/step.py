@@ -31,8 +31,8 @@ from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
-from codeconvoy.schemas.reasons import MAX_FEEDBACK_CHARS, Reason
-from codeconvoy.schemas.tasks import MergeWork, ReleaseWork, Task, Work
+from codeconvoy.schemas.reasons import MAX_FEEDBACK_CHARS, Conflicts, Reason, StaleReads, as_feedback
+from codeconvoy.schemas.tasks import EditWork, MergeWork, ReleaseWork, Task, Work
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.votes import Ballot
 
@@ -327,8 +327,10 @@ class Step:
         """Return a task whose new round has the feedback, the earlier proposal and the newest snapshot."""
         task, work = state.task, state.task.work
         if why is not None and kind_of(work).is_authored:
-            feedback = (*task.feedback, str(why)[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
+            feedback = (*task.feedback, as_feedback(why)[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
             work = msgspec.structs.replace(work, feedback=feedback)
+            if isinstance(work, EditWork):
+                work = msgspec.structs.replace(work, was_overtaken=isinstance(why, Conflicts | StaleReads))
         task = msgspec.structs.replace(task, after=self.job.change, former=state.former, work=work)
         return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None, acceptance=None))
 

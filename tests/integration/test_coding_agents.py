@@ -287,7 +287,7 @@ def test_a_retry_continues_drafts_and_resolves_their_conflicts(place):
     tree = place.files(ended["branch"])
     assert ended["retry_of"] == job_id
     assert sorted(tree["notes.txt"].split()) == [b"blind", b"one", b"ours", b"theirs"]
-    assert b"- notes.txt: Add theirs Users need it" in tree["told.txt"]
+    assert b"- Add theirs" in tree["told.txt"]
     message = git(place.directory / "repo", "log", "-1", "--format=%B", ended["branch"], "--", "told.txt")
     assert message.startswith("feat: add ours\n\nCloses #12")
     again = place.fleet.convoy("retry", job_id, "-o", "json").good().json()
@@ -528,7 +528,7 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     place.run(sed("echo moved >> docs/usage.md"))
     until(lambda: len(held.held) >= 2, "both have been brought up to date")
     place.run(sed("sed -i 's/^one$/sed/' notes.txt"))
-    resolving = server.model = Held(lambda asked: "hold conflicts" in str(asked.messages))
+    resolving = server.model = Held(lambda asked: "Resolve the merge conflicts" in str(asked.messages))
     held.release.set()
     until(lambda: len(resolving.held) >= 2, "both have been sent back")
     assert all("cat docs/usage.md" in str(asked.body) for asked in resolving.held), "the session goes on"

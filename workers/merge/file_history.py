@@ -108,6 +108,16 @@ def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool =
     return lacking.union(_find_rearranged(texts, edited, counts)) - {0}
 
 
+def find_writers(texts: Sequence[bytes], spans: Sequence[range]) -> list[set[int]]:
+    """Return, for each span of lines of the last text, the versions that wrote or deleted lines there."""
+    (writers, deletions), lines = _blame(texts), split_lines(texts[-1])
+    return [
+        {writers[index] for index in span if lines[index].strip()} - {0}
+        or {deletion.version for gap in deletions[span.start : span.stop + 1] for deletion in gap}
+        for span in spans
+    ]
+
+
 def _find_rearranged(
     texts: Sequence[bytes], edited: bytes, counts: Callable[[bytes], object]
 ) -> Iterator[int]:

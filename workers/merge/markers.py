@@ -12,6 +12,7 @@ YOURS, OTHERS = "yours", "others"
 _ASIDE = f"~{YOURS}"
 _START = re.compile(rb"^<{7} %b\r?$" % YOURS.encode(), re.MULTILINE)
 _MARKER = re.compile(rb"^(?:<{7,}|>{7,})(?: .*|\r?)$", re.MULTILINE)
+_UNNAMED_END = re.compile(rb"^(>{7} )%b(?=\r?\n\Z)" % OTHERS.encode(), re.MULTILINE)
 _CODE_BLOCK = re.compile(rb"^```.*?^```", re.DOTALL | re.MULTILINE)
 _REGION = re.compile(
     rb"^<{7} %b\r?\n(?P<mine>.*?)(?:^\|{7} base\r?\n.*?)?^={7}\r?\n(?P<others>.*?)^>{7} [^\n]*\n"
@@ -44,6 +45,27 @@ def drop_settled(content: bytes) -> bytes:
     return _REGION.sub(
         lambda region: region["mine"] if region["mine"] == region["others"] else region[0], content
     )
+
+
+def take_other_side(content: bytes) -> tuple[bytes, list[range]]:
+    """Return the text with the others' side of each conflict, and the lines that each side takes in it."""
+    spans, line, position = [], 0, 0
+    for region in _REGION.finditer(content):
+        start = line + content.count(b"\n", position, region.start())
+        line, position = start + region["others"].count(b"\n"), region.end()
+        spans.append(range(start, line))
+    return _REGION.sub(lambda region: region["others"], content), spans
+
+
+def name_other_sides(content: bytes, labels: Sequence[str]) -> bytes:
+    """Give the others' side of each conflict its label. An empty one, or an earlier one, changes nothing."""
+    remaining = iter(labels)
+
+    def name(region: re.Match[bytes]) -> bytes:
+        label = (next(remaining) or OTHERS).encode(errors="replace")
+        return _UNNAMED_END.sub(lambda end: end[1] + label, region[0])
+
+    return _REGION.sub(name, content)
 
 
 def aside_of(path: str, blocking_file: str = "") -> str:

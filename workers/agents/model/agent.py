@@ -35,6 +35,7 @@ from codeconvoy.workers.agents.validators import (
     within_task,
     writable,
 )
+from codeconvoy.workers.git.commit_text import message_from
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import (
     DEFAULT_MAX_OUTPUT_TOKENS,
@@ -291,7 +292,7 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
     proposal = propose(text, writable(context))
     if proposal.flaws:
         return None, proposal.flaws
-    return Edits(proposal.files, proposal.summary), ()
+    return Edits(proposal.files, proposal.summary, message=message_from(proposal.summary)), ()
 
 
 def _may_be_quoted(context: Context, reply: str) -> bool:

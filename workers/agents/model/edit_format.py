@@ -37,7 +37,7 @@ MAX_NEAREST_CHARS = 300
 """The length at which a line is cut, both to compare it and to show it."""
 MAX_FLAWS = 8
 """Flaws that one re-ask names; the others come up again if they stay."""
-MAX_SUMMARY_CHARS = 200
+MAX_SUMMARY_CHARS = 600
 
 _NO_CHANGES = re.compile(r"[*`]*NO CHANGES[.*`]*\s*\Z")
 _BEFORE_PATH = re.compile(r"[\s#>*`\"'/+-]*+(?:\d++[.)]\s*+)?+(?:\w++:)?+[\s*`\"'/]*+")

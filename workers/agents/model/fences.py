@@ -6,7 +6,7 @@ Content from the repository is fenced by marks that it can't contain. Truncated 
 import difflib
 from collections.abc import Sequence
 
-from codeconvoy.workers.agents.contract import Context, Intent
+from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.agents.model.delimiters import id_for
 from codeconvoy.workers.agents.prompt_parts import fenced
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
@@ -80,7 +80,3 @@ def delimiter_id(context: Context) -> str:
         charset_of(file.content).decode(file.content) for file in files if file is not None and file.content
     )
     return id_for(context.task.goal, *map(str, context.task.answers), *texts)
-
-
-def intents(items: Sequence[Intent]) -> str:
-    return "; ".join(f"by {intent.role or 'somebody'} ({intent.summary or 'no summary'})" for intent in items)

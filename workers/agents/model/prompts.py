@@ -29,6 +29,7 @@ from codeconvoy.workers.agents.prompt_parts import (
     weakening_parts,
 )
 from codeconvoy.workers.agents.validators import writable
+from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import DEFAULT_MAX_OUTPUT_TOKENS, Message
 from codeconvoy.workers.llm.providers.context_window import context_window
@@ -44,7 +45,6 @@ MAX_SIDE_LINES = 400
 """The length of a diff that is shown only as background for the regions."""
 MAX_AROUND = 10
 """Lines before and after a region."""
-MAX_GOAL_CHARS = 2_000
 
 _BLOCKS = """Answer in text with blocks, each after a line that holds nothing but the file's path.
 
@@ -70,10 +70,11 @@ path/to/old.py
 Rules: a search is whole lines, copied character by character with their indentation, and must occur
 exactly once in the file as it was shown: add lines around it until it does. All blocks refer to the
 file as shown, not to each other's outcome, and no two change the same lines. Use no code fences and
-no line numbers. Before the first block write one line `SUMMARY: ` with what you changed and why. If
+no line numbers. Before the first block write one line `SUMMARY: ` with the commit message of your
+whole change: a title of at most 72 characters, a full stop, and a sentence or two on why. If
 nothing needs to be changed, answer with the line NO CHANGES instead."""
 
-_ROUND = "This is round {} of the task: an earlier one was of no use."
+_ROUND = "This is round {} of the task."
 
 VOTE_SCHEMA: Mapping[str, object] = {
     "type": "object",
@@ -145,9 +146,9 @@ def build(context: Context, role: Role, limit: int = MAX_PROMPT_CHARS) -> Prompt
 
 def _continuing_prompt(context: Context, turn: Earlier, role: Role, limit: int) -> Prompt | None:
     """Return the prompt that continues from an earlier answer; None if the conversation does not fit."""
-    parts = [_ROUND.format(context.task.round)] if context.task.round > 1 else []
-    if context.former is not None:
-        parts += again_parts(context, context.former, context.task.feedback)
+    parts = again_parts(context, context.former) if context.former is not None else []
+    if context.task.round > 1:
+        parts.append(_ROUND.format(context.task.round))
     if (mark := delimiter_id(context)) and not delimiter_id(turn.context):
         parts.append(id_note(mark))
     message = "\n\n".join(parts)
@@ -264,28 +265,24 @@ def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
     partial, charset = merge.partial, merged_charset(merge.partial)
     sides = (context.file, merge.theirs)
     return [
-        f"Two sides changed {context.file.path}. git merged what it could; where both changed the same lines "
-        f"a region is left, {len(partial.regions)} in all. Say what becomes of each region, so that it does "
-        "what both sides meant. All around the regions is merged already and stays as it is.",
+        f"Resolve the merge conflicts in {context.file.path}: {len(partial.regions)} in all. Say what "
+        "becomes of each region, so that it does what both sides meant. Side 1 has landed, and side 2 is to "
+        "land on top of it. All around the regions is merged already and stays as it is.",
         *(
-            fenced(f"What side {i} is about, edit by edit", "\n".join(map(_format_intent, intents)))
+            fenced(f"The changes of side {i}", "\n".join(dict.fromkeys(map(_format_intent, intents))))
             for i, intents in enumerate(merge.intents, 1)
         ),
         *(
             diff_part(f"All that side {i} changed", context.base, side, MAX_SIDE_LINES)
             for i, side in enumerate(sides, 1)
         ),
-        *feedback_parts(
-            "Tried before, without success:",
-            [f"{attempt.strategy}: {attempt.reason}" for attempt in work.tried],
-        ),
+        *feedback_parts("git's own merge was refused:", [tried.reason for tried in work.tried[:1]]),
         *(part for region in partial.regions for part in _region(partial, charset, region)),
     ]
 
 
 def _format_intent(intent: Intent) -> str:
-    goal = f" (goal: {intent.goal[:MAX_GOAL_CHARS]})" if intent.goal else ""
-    return f"- {intent.role}: {intent.summary or 'no summary'}{goal}"
+    return f"- {title_of(intent.summary or intent.goal) or intent.role}"
 
 
 def _region(partial: PartialMerge, charset: Charset, region: Region) -> list[str]:

@@ -13,8 +13,9 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.agents.contract import Context, EarlierWork, FileEdit
 from codeconvoy.workers.agents.model.delimiters import id_for
 from codeconvoy.workers.agents.model.edit_format import propose
-from codeconvoy.workers.agents.model.fences import delimiter_id, diff_part, feedback_parts, file_part, intents
+from codeconvoy.workers.agents.model.fences import delimiter_id, diff_part, feedback_parts, file_part
 from codeconvoy.workers.agents.validators import writable
+from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.text import EMPTY, Text, decode
 
@@ -48,26 +49,29 @@ def earlier(context: Context) -> Earlier | None:
     return Earlier(then, answer) if answer is not None else None
 
 
-def again_parts(context: Context, former: EarlierWork, feedback: tuple[str, ...]) -> list[str]:
-    may_write = writable(context)
-    parts = feedback_parts("This answer was not accepted, because:", feedback)
+def again_parts(context: Context, former: EarlierWork) -> list[str]:
+    task, may_write = context.task, writable(context)
+    request = (
+        "Correct your change. Your earlier edits are in the files below: don't repeat them."
+        if former.has_landed
+        else "Make your whole change again. None of your earlier edits is in the files below."
+    )
+    how = "Answer with blocks against the files as they are now, and keep what others have added."
+    parts = [f"{request} {how}"]
+    if not task.was_overtaken:
+        parts += feedback_parts("Your answer was not accepted, because:", task.feedback[-1:])
     for file in (context.file, *context.others):
         then = former.shown.get(file.path)
         if former.has_landed:
             then = former.made.get(file.path, then)
         has_moved = then is not None and then.content != file.content
         if has_moved:
-            title = f"Changed since in {file.path} {intents(former.moved.get(file.path, ()))}".rstrip()
-            parts.append(diff_part(title, then, file))
+            titles = (title_of(intent.summary) or intent.role for intent in former.moved.get(file.path, ()))
+            named = "; ".join(dict.fromkeys(titles))
+            parts.append(diff_part(f"Changed since in {file.path}" + f" ({named})" * bool(named), then, file))
         if file.path in former.made or (has_moved and file.path in may_write):
             parts.append(file_part("As it is now, to which your blocks apply", file))
-    stands = (
-        "Your earlier edits are in these files: don't repeat them."
-        if former.has_landed
-        else "None of your earlier edits is in these files: make them again, on top of the others' changes."
-    )
-    how = "Answer with blocks against the files as they are now, and keep what others have added."
-    return [*parts, f"{stands} {how}"]
+    return parts
 
 
 def as_answer(former: EarlierWork, mark: str = "") -> str | None:

@@ -5,13 +5,14 @@ Its edits are stored as a draft every few minutes and, however it ends, before t
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
+from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.messages import MAX_QUESTIONS
@@ -24,7 +25,7 @@ from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns, Tools
 from codeconvoy.workers.coding.rounds.checkpoints import Checkpoints
-from codeconvoy.workers.coding.rounds.commit_message import commit_message, title_of
+from codeconvoy.workers.coding.rounds.commit_message import commit_message, split_off_commit
 from codeconvoy.workers.coding.rounds.drafts import (
     CANCELLED_SECONDS,
     collect_unfinished,
@@ -38,13 +39,14 @@ from codeconvoy.workers.coding.rounds.judgement import (
     unapplied_work,
     undoes_others,
 )
-from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled, purpose_of
+from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled, change_title
 from codeconvoy.workers.coding.rounds.unseen_files import UnseenFiles
 from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import QUESTIONS, first_message
+from codeconvoy.workers.coding.wording.undo_notice import OtherChange, OtherChanges
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
@@ -61,8 +63,6 @@ CHECK_SHARE = 6
 """A run of the check may take the task's time divided by this."""
 MAX_OBJECTION_CHARS = 150_000
 """The length of the stored message to the next round, which holds a whole notice."""
-MAX_PURPOSES = 3
-"""Changes of one file that are explained to an agent, the latest ones."""
 READ_SECONDS = (0.5, 10.0)
 """First and longest pause before the workspace is read again."""
 
@@ -134,6 +134,8 @@ class EditRound:
         """The message about the last fault that was found in the edits."""
         self._earlier_message = ""
         """The commit message of the continued draft."""
+        self._given_message = ""
+        """The last commit message that the agent has ended a turn with."""
         self._knows_red_head = False
         self._weakening = WeakeningNotes(run)
         self._unseen = UnseenFiles(run.checkout)
@@ -165,7 +167,7 @@ class EditRound:
         if self._may_ask:
             description += f"\n{QUESTIONS}"
         if draft is None:
-            landed = await self._landed_since(self.others.began)
+            landed = messages.changes_message(await self._landed_since(self.others.began))
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task), landed)))
         else:
             message = await self._resume(draft)
@@ -189,8 +191,11 @@ class EditRound:
                     question=question, delivered=self.run.inbox.delivered, preamble=ended.progress.preamble
                 )
             return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
+        collected = await self.checkout.collect()
+        if collected.edits:  # else a commit message is part of an answer
+            ended = self._take_commit_message(ended)
         self._weakening.end_turn(ended.progress)
-        reconcile = partial(self.others.reconcile, await self.checkout.collect())
+        reconcile = partial(self.others.reconcile, collected)
         reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")
         objection, tree = await self._find_fault(ended, reconciled), self.checkout.tree
         # Before the check, which lacks the ignored files and may fail for that.
@@ -199,7 +204,7 @@ class EditRound:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         if objection is None and (failure := await self._check.failure(tree, reconciled.collected.edits)):
             objection = failed_check(
-                self._check.command, failure.output, failure.cause, failure.name_failed_tests()
+                self._check.command, failure.digest, failure.cause, failure.name_failed_tests()
             )
             await self._weakening.note_failed_check(reconciled.collected.edits, self._check.commands.setup)
         if objection is None:
@@ -208,6 +213,17 @@ class EditRound:
         await self.others.hand_back(reconciled)
         self._objection = "\n\n".join(filter(None, (objection.message, reconciled.notice)))
         return replace(objection, message=self._objection)
+
+    def _take_commit_message(self, ended: Ended) -> Ended:
+        """Keep the commit message of a turn, and remove it from what users and reviewers get."""
+        progress, run = ended.progress, self.run
+        given, summary = split_off_commit(progress.summary)
+        # A program without events prints its own lines after the agent's, so only the title is known.
+        titles = (split_off_commit(line)[0] for line in reversed(progress.last_lines))
+        self._given_message = given or next(filter(None, titles), self._given_message)
+        run.summary, run.answer = split_off_commit(run.summary)[1], split_off_commit(run.answer)[1]
+        answer = split_off_commit(progress.answer)[1]
+        return replace(ended, progress=msgspec.structs.replace(progress, summary=summary, answer=answer))
 
     async def _add_unseen_files(self, objection: Objection | None, collected: Collected) -> Objection | None:
         """Add the notice of ignored and uncommitted files to an objection, or give it a turn of its own."""
@@ -263,15 +279,15 @@ class EditRound:
             shell_line(view.base.check), view.gate.red_output, view.gate.red_cause
         )
 
-    async def _landed_since(self, snapshot: int) -> str:
-        """List all changes since a snapshot: a file that the agent never read may break the check."""
+    async def _landed_since(self, snapshot: int) -> OtherChanges:
+        """Return all changes since a snapshot: a file that the agent never read may break the check."""
         changes = await self.tools.workspaces.changes(self.task.workspace, snapshot, self.checkout.snapshot)
-        return messages.landed_message(
-            [
-                ((change.summary or change.role)[:MAX_QUOTE_CHARS], [file.path for file in change.files])
-                for change in changes
-            ]
-        )
+        own = task_ids(self.task)
+        return {
+            change.number: OtherChange(change_title(change), [file.path for file in change.files])
+            for change in changes
+            if change.task_id not in own
+        }
 
     async def _move(self, collected: Collected) -> str:
         workspace, snapshot = self.task.workspace, self.checkout.snapshot
@@ -288,8 +304,8 @@ class EditRound:
             self._unreachable = changes[-1].number
             return ""
         known = dict.fromkeys((*collected.reads, *(edit.path for edit in collected.edits)), snapshot)
-        purposes = changed_since(known, [change for change in changes if change.number <= moved.snapshot])
-        return messages.moved_message(purposes) if purposes else ""
+        changed = changed_since(known, [change for change in changes if change.number <= moved.snapshot])
+        return messages.moved_message(changed) if changed else ""
 
     async def _resume(self, stored: StoredResult) -> str:
         """Restore the conversation of an earlier round, and return the next message for the agent."""
@@ -298,24 +314,38 @@ class EditRound:
             self.run.restore_session(session)
         self._unseen.continue_draft(stored)
         changed = await self._recall(stored, draft) if isinstance(draft, Proposed) else {}
-        notice = await self.others.explain_conflicts(self.run.conflicts)
+        resolve, conflicting = await self.others.explain_conflicts(self.run.conflicts)
         is_own = stored.proposal.task_id == self.task.task_id
-        # A stored conversation of the same round holds the feedback already.
-        knows_feedback = is_own and stored.proposal.round == self.task.round and session is not None
-        if self._work.feedback and not knows_feedback:
-            message = messages.again_message(self.task, self.run.conflicts, changed)
-            if self.task.terms.is_gated and isinstance(draft, Proposed):
-                message = f"{message}\n\n{await self._landed_since(draft.snapshot)}".strip()
-        elif self.run.inbox.unread:
-            message = messages.follow_up_message(self.run.conflicts, changed)
+        has_asked = any(message.question for message in self.run.inbox.unread)
+        # A stored conversation of the same round, or up to a question, holds the feedback already.
+        is_continued = has_asked or (is_own and stored.proposal.round == self.task.round)
+        if not self._work.feedback or (is_continued and session is not None):
+            request = messages.FOLLOW_UP if self.run.inbox.unread else messages.INTERRUPTED
+        elif self._work.was_overtaken:
+            request = "" if resolve else messages.OVERTAKEN
         else:
-            message = messages.interrupted_message(self.run.conflicts, changed)
+            request = messages.again_message(self.task)
+            if self.task.terms.is_gated and isinstance(draft, Proposed):
+                changed = {**await self._landed_since(draft.snapshot), **changed}
+        if resolve and isinstance(draft, Proposed):
+            changed = self._beside_conflicts(changed, conflicting, {edit.path for edit in draft.edits})
         self._objection = stored.objection
-        lost = messages.lost_message(stored.left_out)
-        return "\n\n".join(filter(None, (message, notice, stored.objection, lost)))
+        parts = request, resolve, stored.objection, messages.lost_message(stored.left_out)
+        return "\n\n".join(filter(None, (*parts, messages.changes_message(changed))))
 
-    async def _recall(self, stored: StoredResult, draft: Proposed) -> Mapping[str, str]:
-        """Count the files that a draft relies on as read. Return those that have changed since, and why."""
+    def _beside_conflicts(
+        self, changed: OtherChanges, conflicting: OtherChanges, edited: Collection[str]
+    ) -> OtherChanges:
+        """Join both lists. A file without a conflict is named only if it must be read again to land."""
+        is_strong = self.task.terms.consistency is Consistency.STRONG
+        joined = {}
+        for number, change in {**changed, **conflicting}.items():
+            paths = changed[number].paths if is_strong and number in changed else ()
+            joined[number] = change._replace(paths=[path for path in paths if path not in edited])
+        return joined
+
+    async def _recall(self, stored: StoredResult, draft: Proposed) -> OtherChanges:
+        """Count the files that a draft relies on as read. Return the changes in them since."""
         known = dict.fromkeys((*draft.reads, *(edit.path for edit in draft.edits)), draft.snapshot)
         known |= {read.path: read.snapshot for read in draft.earlier}
         since, until = min(known.values(), default=draft.snapshot), self.checkout.snapshot
@@ -343,12 +373,13 @@ class EditRound:
 
     async def _propose(self, reconciled: Reconciled) -> Proposed:
         collected = reconciled.collected
-        message = commit_message(self._goal, self.checkout.commits.messages, self._earlier_message)
+        own = self.checkout.commits.messages
+        message = commit_message(self._goal, own, self._earlier_message, self._given_message)
         reply = self.run.answer or ("" if collected.edits else self.run.summary)
         to_reviewers = (self.run.summary or self.run.answer) if self._work.feedback else ""
         result = Worked(summary=reply, delivered=self.run.inbox.delivered, reply=to_reviewers)
         result = await asyncio.to_thread(self._unseen.add_to, result, collected)
-        answer = Edits((), title_of(message), self.run.usage, message, reply)
+        answer = Edits((), "", self.run.usage, message, reply)
         edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in collected.edits]
         proposed = proposal_of(
             self.task, answer, result, self.tools.agent_id, collected.snapshot, edits, collected.reads
@@ -404,12 +435,10 @@ class EditRound:
             await writer.store_draft(msgspec.structs.replace(draft, session=None))
 
 
-def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> Mapping[str, str]:
-    """Return the files that have changed since the snapshot in which each is known, and why."""
-    purposes: dict[str, list[str]] = {}
+def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> OtherChanges:
+    """Return the changes of files since the snapshot in which each is known, with those files."""
+    changed = {}
     for change in changes:
-        purpose = purpose_of(change)
-        for path, _, _ in change.files:
-            if change.number > known.get(path, change.number):
-                purposes.setdefault(path, []).append(purpose)
-    return {path: "; ".join(texts[-MAX_PURPOSES:]) for path, texts in purposes.items()}
+        if paths := [path for path, _, _ in change.files if change.number > known.get(path, change.number)]:
+            changed[change.number] = OtherChange(change_title(change), paths)
+    return changed

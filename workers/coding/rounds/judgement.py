@@ -113,8 +113,7 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:
     """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
     named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
-    marked = {undoing.path: MARKED for undoing in undoings if undoing.question == MARKED}
-    message = messages.conflict_message(marked) if marked else ""
+    message = messages.conflict_message([path for path, _, question in undoings if question == MARKED], {})
     return Objection(f"it would undo the work of others in {named}", message)
 
 

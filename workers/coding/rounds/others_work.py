@@ -9,20 +9,27 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.events import Entry, Mode
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Notice, Proposed, StoredResult
 from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.coding.wording.undo_notice import BY_HOOK, notice_message
+from codeconvoy.workers.coding.wording.messages import conflict_message
+from codeconvoy.workers.coding.wording.undo_notice import (
+    BY_HOOK,
+    OtherChanges,
+    notice_message,
+    undone_changes,
+)
+from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.merge.file_history import FileVersion, HistoryStep
+from codeconvoy.workers.merge.marker_labels import label_conflicts
 from codeconvoy.workers.merge.markers import drop_settled, has_conflict, original_of, take_own_side
-from codeconvoy.workers.merge.restoration import ConcurrentWork, Undoing
+from codeconvoy.workers.merge.restoration import MARKED, ConcurrentWork, Undoing
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.agents.concurrent_work import (
@@ -81,18 +88,34 @@ class OthersWork:
         if isinstance(draft.result, Worked) and not has_landed:
             self._restored = [overlap for overlap in draft.result.overlaps if not overlap.is_undone]
 
-    async def explain_conflicts(self, paths: Collection[str]) -> str:
-        """Return the notice of the changes that conflict with a draft. From now on they may be undone."""
+    async def explain_conflicts(self, paths: Collection[str]) -> tuple[str, OtherChanges]:
+        """Return the request to resolve a draft's conflicts, and the changes that it conflicts with.
+
+        Those are named on the markers, and from now on they may be undone.
+        """
         if not paths:
-            return ""
-        edits = self._own_side({edit.path: edit for edit in (await self._checkout.collect()).edits}, paths)
+            return "", {}
+        collected = {edit.path: edit for edit in (await self._checkout.collect()).edits}
+        edits = self._own_side(collected, paths)
         changes, work = await self._read(edits)
         restoration = await asyncio.to_thread(
             work.restore, _changed(edits), self._guard(changes, is_notified=None)
         )
         undoings = [undoing._replace(question="") for undoing in restoration.undoings]
         self._notices |= notices_of(undoings)
-        return notice_message(undoings, _purposes(changes), work.contents, is_conflict=True)
+        marked = [
+            path for path in paths if path in collected and has_conflict(collected[path].content or b"")
+        ]
+        labelled = await asyncio.to_thread(_labelled, collected, marked, work, changes)
+        await asyncio.to_thread(self._checkout.write_edits, labelled.values())
+        aside = {original_of(path) for path in collected}
+        unmarked = {
+            path: any(f"{name}/".startswith(f"{path}/") for name in aside)
+            for path in paths
+            if path not in marked
+        }
+        shown = undone_changes(undoings, _titles(changes), work.contents, _contents(edits))
+        return conflict_message(marked, unmarked), shown
 
     async def reconcile(self, collected: Collected) -> Reconciled:
         """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""
@@ -103,6 +126,7 @@ class OthersWork:
             work.restore, _changed(edits), self._guard(changes, is_notified=False)
         )
         contents = {**work.contents, **restoration.contents}
+        shown = undone_changes(restoration.undoings, _titles(changes), contents, _contents(edits))
         edits = self._with_files(
             edits,
             {
@@ -110,6 +134,9 @@ class OthersWork:
                 for path, entry in restoration.files.items()
             },
         )
+        marked = [path for path, _, question in restoration.undoings if question == MARKED and path in edits]
+        edits = {**edits, **await asyncio.to_thread(_labelled, edits, marked, work, changes)}
+        contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
         work = replace(work, contents=contents)
         undone = await asyncio.to_thread(
             work.restore, _changed(edits), self._guard(changes, is_notified=True)
@@ -132,7 +159,7 @@ class OthersWork:
                 *overlaps_of(undone.undoings, changes, is_undone=True),
                 *overlaps_of(merged, changes, is_undone=False),
             ],
-            notice=notice_message(restoration.undoings, _purposes(changes), contents),
+            notice=notice_message(shown),
         )
 
     async def reconcile_again(
@@ -237,9 +264,23 @@ def _changed(edits: Edits) -> list[Changed]:
     return [Changed(edit.path, edit.before, edit.after) for edit in edits.values()]
 
 
-def _purposes(changes: Sequence[Change]) -> Mapping[int, str]:
-    return {BRANCH_CHANGE: BRANCH_TITLE} | {change.number: purpose_of(change) for change in changes}
+def _contents(edits: Edits) -> Mapping[str, bytes]:
+    return {path: edit.content or b"" for path, edit in edits.items()}
 
 
-def purpose_of(change: Change) -> str:
-    return " ".join((change.message or change.summary or change.role).split())[:MAX_QUOTE_CHARS]
+def _labelled(edits: Edits, marked: Sequence[str], work: ConcurrentWork, changes: Sequence[Change]) -> Edits:
+    """Return the `marked` edits, with the titles of the other changes on their conflict markers."""
+    labelled, titles = {}, _titles(changes)
+    for path in work.histories.keys() & marked:
+        if (edit := edits[path]).after is not None:
+            content = label_conflicts(edit.content or b"", work.histories[path], work.contents, titles)
+            labelled[path] = FileChange(path, edit.before, *_text(edit.after, content))
+    return labelled
+
+
+def _titles(changes: Sequence[Change]) -> Mapping[int, str]:
+    return {BRANCH_CHANGE: BRANCH_TITLE} | {change.number: change_title(change) for change in changes}
+
+
+def change_title(change: Change) -> str:
+    return title_of(change.summary or change.message) or change.role

@@ -3,7 +3,14 @@
 from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
-from codeconvoy.workers.coding.wording.messages import ANSWER, NOTHING_TO_DO, QUESTION, listed, scope_of
+from codeconvoy.workers.coding.wording.messages import (
+    ANSWER,
+    COMMIT_REQUEST,
+    NOTHING_TO_DO,
+    QUESTION,
+    listed,
+    scope_of,
+)
 from codeconvoy.workers.isolation.services.ready_made import variables_of
 
 QUESTIONS = (
@@ -24,8 +31,8 @@ def first_message(task: Task, work: EditWork, instructions: str) -> str:
         "You work in a copy of the project. Others work on it at the same time, and your edits are merged "
         "with theirs when you have ended. So edit the files in place, change nothing that the task doesn't "
         "need, and leave no files that don't belong to the project. Files that git ignores are not taken, "
-        "unless you add them with `git add --force`. Your edits become one commit; if you commit them, it "
-        "gets your message.\n"
+        "unless you add them with `git add --force`.\n"
+        f"{COMMIT_REQUEST}\n"
         f"{KEEP_TESTS} If the task itself needs such an edit, end with a line that begins with '{REASON}:'.\n"
         f"If the task asks a question or asks for a report, begin your final message with '{ANSWER}:'. The "
         "user gets that whole message, and so do the tasks that build on yours.\n"

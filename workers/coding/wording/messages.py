@@ -1,29 +1,40 @@
 """The later messages to a coding agent: changes of others, and what keeps its edits from landing."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
-from codeconvoy.schemas.excerpts import first_names, last_lines
+from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import INTENDED
+from codeconvoy.workers.coding.wording.undo_notice import OtherChanges, list_changes
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
+from codeconvoy.workers.merge.markers import aside_of
+from codeconvoy.workers.tasks.checks.commands.causes import find_cause
 
 NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"
 QUESTION = "QUESTION"
+COMMIT = "COMMIT"
 MAX_LISTED = 50
 """Files that a message names."""
-MAX_FILES_OF_CHANGE = 10
 MAX_OUTPUT_CHARS = 8_000
 """The length of a check's output that a message quotes."""
 NUDGE = "You have been silent for a while. Go on with the task, or say what keeps you from it."
 
 INTERRUPTED = (
-    "You were interrupted. Your copy of the project still holds your edits. "
-    "Your last steps may have run in part or unseen, so check their effect before you repeat them. "
-    "Go on with the task where you have stopped."
+    "Go on with the task where you have stopped. You were interrupted, and your copy of the project still "
+    "holds your edits. Your last steps may have run in part or unseen, so check their effect before you "
+    "repeat them."
 )
+COMMIT_REQUEST = (
+    "Your edits become one commit, so you need not commit them. If you have changed files, end your final "
+    f"message with its commit message, in plain text: a line '{COMMIT}: <title>' of at most 72 characters "
+    "in the style of the project's history, an empty line, and a few sentences on what changed and why. It "
+    "describes your whole change. In later turns, give it again only if it is no longer true."
+)
+OVERTAKEN = "Check that your work fits the changes below, and end your turn to hand it in again."
+FOLLOW_UP = "Go on with the task, and follow the user's message below."
 NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."
 CONTINUED = "You have worked on this task before, and your copy of the project holds your edits."
 
@@ -34,32 +45,17 @@ def scope_of(task: Task, work: EditWork) -> str:
     return f"Edit only files that match {listed(work.writes)}." if work.writes else ""
 
 
-def interrupted_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
-    """Ask the agent to continue an interrupted round. `changes` are as for `moved_message`."""
-    return "\n\n".join((INTERRUPTED, *_describe_changes(conflicts, changes)))
-
-
-def follow_up_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
-    return "\n\n".join(
-        (
-            "The user has written to you. Your copy of the project is up to date.",
-            *_describe_changes(conflicts, changes),
-        )
-    )
-
-
 def user_messages(sent: Sequence[UserMessage]) -> str:
-    advice = f"Act on this, and finish the task. To reply, begin your final message with '{ANSWER}:'."
+    advice = f"If the user expects a reply, begin your final message with '{ANSWER}:'."
     return "\n\n".join((*map(str, sent), advice)) if sent else ""
 
 
-def again_message(task: Task, conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
-    """Ask the agent to act on its feedback in a further round. `changes` are as for `moved_message`."""
-    parts = ["Your work has not been accepted yet.", *task.feedback[-1:]]
-    parts.append("Your copy of the project now holds what others have changed since, with your edits on top.")
+def again_message(task: Task) -> str:
+    """Ask the agent to act on its feedback in a further round."""
+    parts = ["Revise your work, and finish the task. It has not been accepted yet:", *task.feedback[-1:]]
     if task.terms.hold:
         parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
-    return "\n\n".join((*parts, *_describe_changes(conflicts, changes)))
+    return "\n\n".join(parts)
 
 
 def start_over_message(task: Task) -> str:
@@ -71,56 +67,67 @@ def lost_message(files: Sequence[LeftOut]) -> str:
     return f"Your edits of these files could not be taken, and are gone: {named}" if files else ""
 
 
-def rebased_message(conflicts: Mapping[str, str], changed: Sequence[str]) -> str:
-    """Name the files that are different in the workspace to which a draft has moved; empty if none is."""
-    changes = {**conflicts, **{path: "the branch has changed" for path in changed if path not in conflicts}}
-    return moved_message(changes) if changes else ""
+def rebased_message(conflicts: Collection[str], changed: Sequence[str]) -> str:
+    """Name the files that differ in the workspace to which a draft has moved; empty if none does."""
+    paths = list(dict.fromkeys((*conflicts, *changed)))
+    return f"Read these files again, since they have changed on the branch: {listed(paths)}" if paths else ""
 
 
-def _describe_changes(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> Sequence[str]:
-    moved = [moved_message(changes)] if changes else []
-    return [*moved, conflict_message(conflicts)] if conflicts else moved
+def conflict_message(marked: Sequence[str], unmarked: Mapping[str, bool]) -> str:
+    """Ask the agent to resolve conflicts; empty if there are none.
+
+    Args:
+        marked: the files with conflict markers.
+        unmarked: the other files, and whether the agent's version is set aside.
+    """
+    parts = []
+    if marked:
+        parts.append(
+            f"Resolve the merge conflicts in {listed(marked)}. Keep the intent of both sides, and leave no "
+            "conflict marker. What you drop of the other side is reported to the user."
+        )
+    if locks := tuple(filter(is_lock_file, marked)):
+        parts.append(f"Don't merge {listed(locks)} by hand: {REGENERATE}.")
+    if aside := [path for path, is_aside in unmarked.items() if is_aside]:
+        parts.append(
+            f"Decide what becomes of {listed(aside)}, which git can't merge. Each is as others have left it, "
+            f"and your version is beside it, as in {aside_of(aside[0])}: move that back, or delete it."
+        )
+    if back := [path for path, is_aside in unmarked.items() if not is_aside]:
+        parts.append(
+            f"Decide what becomes of {listed(back)}. Others have changed what you have deleted or moved, so "
+            "each is as they have left it."
+        )
+    return "\n".join(parts)
 
 
-def conflict_message(conflicts: Mapping[str, str]) -> str:
-    locks = tuple(filter(is_lock_file, conflicts))
-    advice = f" Don't merge {listed(locks)} by hand: {REGENERATE}." if locks else ""
+def changes_message(changes: OtherChanges) -> str:
+    """List what others have landed since the agent's last turn; empty if that is nothing."""
+    again = " Read the named files again before you rely on them." * any(c.paths for c in changes.values())
+    heading = f"These changes of others have landed in the meantime, and are in your copy.{again}"
+    return f"{heading}\n{list_changes(changes)}" if changes else ""
+
+
+def moved_message(changes: OtherChanges) -> str:
+    """Tell a running agent of changes in files that it knows."""
     return (
-        f"These files hold conflicts, marked as git does: {listed(tuple(conflicts))}. Resolve them so that "
-        "the intent of both sides is kept, and leave no marker. A file without markers is binary, or one "
-        "side has deleted it. It is as the others have left it, and your version, if any, is beside it as "
-        f"NAME~yours: move that back, or delete it.{advice}"
+        "Read the files below again before you rely on them, and go on with your task. Others have changed "
+        f"files that you have read, and your copy now has these changes:\n{list_changes(changes)}"
     )
-
-
-def moved_message(changes: Mapping[str, str]) -> str:
-    """List the files that others have changed since the agent read them, with the purpose of each change."""
-    lines = [f"- {path}: {what}" for path, what in list(changes.items())[:MAX_LISTED]]
-    return (
-        "Others have changed files that you have read. Your copy has been brought up to date; read them "
-        "again before you go on, and make sure that your work fits them:\n" + "\n".join(lines)
-    )
-
-
-def landed_message(changes: Sequence[tuple[str, Sequence[str]]]) -> str:
-    lines = [
-        f"- {title} ({first_names(paths, MAX_FILES_OF_CHANGE)})" for title, paths in changes[-MAX_LISTED:]
-    ]
-    return "\n".join(("These changes have landed since you last worked on it:", *lines)) if lines else ""
 
 
 def red_head_message(command: str, output: str, cause: str) -> str:
     return (
-        f"The project's check has failed without your edits: {command}\n"
-        f"Mend only the failures that belong to your task, and add no new one.\n\n{_failure(output, cause)}"
+        "Mend only those failures of the project's check that belong to your task, and add no new one. It "
+        f"has failed without your edits: {command}\n\n{_failure(output, cause)}"
     )
 
 
 def loop_message(repeated: str) -> str:
     return (
-        f"You have repeated {repeated}\nThat is no progress, and you will be stopped if you go on. Try "
-        "another way, or end and say what keeps you from the task. If you are waiting for something, put a "
-        "`sleep` into the command. To repeat a command on purpose, run it in one shell loop."
+        "Try another way, or end and say what keeps you from the task. You will be stopped if you go on "
+        f"like this.\nYou have repeated {repeated}\nIf you are waiting for something, put a `sleep` into the "
+        "command. To repeat a command on purpose, run it in one shell loop."
     )
 
 
@@ -129,7 +136,7 @@ def denied_message(denied: Sequence[str]) -> str:
 
 
 def outside_message(paths: Sequence[str], task: Task, work: EditWork) -> str:
-    return f"The task does not allow to change {listed(paths)}. {scope_of(task, work)} Take these edits back."
+    return f"Take back your edits of {listed(paths)}, which the task does not allow. {scope_of(task, work)}"
 
 
 def protected_message(named: str) -> str:
@@ -208,22 +215,24 @@ def no_change_message() -> str:
 
 def check_message(command: str, output: str, cause: str) -> str:
     failure = _failure(output, cause)
-    return f"With your changes this check fails, and without them it passes: {command}\n\n{failure}"
+    verdict = f"With your changes this check fails, and without them it passes: {command}"
+    return f"Fix the failure below. {verdict}\n\n{failure}"
 
 
 def _failure(output: str, cause: str) -> str:
-    """Quote the end of an output. The cause may have been printed long before."""
+    """Quote an output. Its cause may have been printed long before, or be known only from a report."""
     output = last_lines(output, MAX_OUTPUT_CHARS)
-    return output if cause in output else f"{output}\n\nCause: {cause}".lstrip()
+    return (
+        output if cause in output or cause == find_cause(output) else f"{output}\n\nCause: {cause}".lstrip()
+    )
 
 
 def hook_message(output: str, edited: Sequence[str]) -> str:
     """Return the refusal of the project's hooks, which have edited these files themselves."""
     note = f" It has already edited {listed(edited)}: read them again first." if edited else ""
     output = last_lines(output, MAX_OUTPUT_CHARS)
-    return (
-        f"The project's pre-commit hook refuses your changes. Correct them, not the hook.{note}\n\n{output}"
-    )
+    request = "Correct your changes, which the project's pre-commit hook refuses. Don't change the hook."
+    return f"{request}{note}\n\n{output}"
 
 
 def with_reasons(files: Mapping[str, str]) -> Sequence[str]:

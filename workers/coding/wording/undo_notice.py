@@ -1,66 +1,98 @@
-"""The notice that shows a coding agent the work of others that its edits would undo."""
+"""Shows a coding agent the changes of others, each once: its title, and the lines that meet the agent's."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from difflib import unified_diff
 from itertools import accumulate
+from typing import NamedTuple
 
-from codeconvoy.workers.merge.file_history import FileVersion
+import pygit2
+
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.merge.file_history import FileVersion, split_lines
 from codeconvoy.workers.merge.regions import BINARY_PROBE
-from codeconvoy.workers.merge.restoration import Undoing
+from codeconvoy.workers.merge.restoration import MARKED, Undoing
 
+MAX_CHANGES = 50
+MAX_FILES_OF_CHANGE = 10
+MAX_WHOLE_DIFF_CHARS = 1_000
+"""Of a longer diff, only the hunks are shown that the agent's edits would undo."""
 MAX_DIFF_CHARS = 20_000
 """The room for diffs in one notice. Further changes are only named: their work is in the files."""
 MAX_NOTICE_CHARS = 50_000
 """Some programs take their message as one argument, which Linux limits to 128 kB."""
 _MAX_DIFFED_BYTES = 1_000_000
 _RESTORED = (
-    "Others have changed these files while you worked, and your versions would undo that. You may have "
-    "written them from memory. Their work is back in your copy, so read the files again, and keep the intent "
-    "of both sides. Leave no conflict marker, and no file whose name ends in ~yours. If your task does need "
-    "to remove or rewrite their work, do that again: it then lands, and is reported to the user."
-)
-_CONFLICTING = (
-    "These are the changes that conflict with yours. What you remove or rewrite of them is reported to the "
-    "user."
+    "Read the files below again, and keep both your work and that of others in them. Your versions lacked "
+    "changes that landed while you worked, so those were put back. If your task does need to remove or "
+    "rewrite them, do that again: it then lands, and is reported to the user."
 )
 BY_HOOK = "The project's pre-commit hook has edited your files. The following notice is about its edits."
 
 
-def notice_message(
+class OtherChange(NamedTuple):
+    """A change that has landed while an agent worked."""
+
+    title: str
+    paths: Sequence[str] = ()
+    """Files that are only named."""
+    diffs: Sequence[str] = ()
+    """What it has done to each file in which it meets the agent's edits."""
+
+
+OtherChanges = Mapping[int, OtherChange]
+"""By the number of the change."""
+
+
+def notice_message(changes: OtherChanges) -> str:
+    """Explain why the work of others is back in an agent's files; empty if there is none."""
+    return f"{_RESTORED}\n\n{list_changes(changes)}" if changes else ""
+
+
+def list_changes(changes: OtherChanges) -> str:
+    """List the changes with diffs, and then the latest of the others."""
+    ordered = [changes[number] for number in sorted(changes)]
+    named = [change for change in ordered if not change.diffs]
+    entries = [
+        entry
+        for change in (*(change for change in ordered if change.diffs), *named[-MAX_CHANGES:])
+        for entry in (_heading(change), *change.diffs)
+    ]
+    shown = sum(length <= MAX_NOTICE_CHARS for length in accumulate(map(len, entries)))
+    hidden = len(entries) - shown + len(named[:-MAX_CHANGES])
+    more = [f"… and {hidden} more: see `git diff HEAD` and `git log`"] if hidden else []
+    return "\n".join((*entries[:shown], *more)).rstrip()
+
+
+def _heading(change: OtherChange) -> str:
+    paths = f" ({first_names(change.paths, MAX_FILES_OF_CHANGE)})" if change.paths else ""
+    return f"- {change.title}{paths}"
+
+
+def undone_changes(
     undoings: Sequence[Undoing],
-    purposes: Mapping[int, str],
+    titles: Mapping[int, str],
     contents: Mapping[str, bytes],
-    *,
-    is_conflict: bool = False,
-) -> str:
-    """Show each change with its purpose; empty if there is none.
+    edited: Mapping[str, bytes],
+) -> OtherChanges:
+    """Describe the changes that an agent's files lack.
 
     Args:
         undoings: the files, with the changes that they lack.
-        purposes: by the number of the change.
+        titles: by the number of the change.
         contents: by blob id.
-        is_conflict: the files are conflicts of a draft, which another message has named.
+        edited: the agent's version of each file, by path.
     """
-    if not undoings:
-        return ""
-    entries = list(_entries(undoings, purposes, contents))
-    shown = sum(length <= MAX_NOTICE_CHARS for length in accumulate(map(len, entries)))
-    hidden = len(entries) - shown
-    more = [f"… and {hidden} more: see `git diff HEAD` and `git log`"] if hidden else []
-    return "\n\n".join((_CONFLICTING if is_conflict else _RESTORED, *entries[:shown], *more))
-
-
-def _entries(
-    undoings: Sequence[Undoing], purposes: Mapping[int, str], contents: Mapping[str, bytes]
-) -> Iterator[str]:
+    diffs: dict[int, list[str]] = {}
     room = MAX_DIFF_CHARS
     for path, changes, question in undoings:
         for before, after in changes:
-            diff = _diff(before, after, contents) if room > 0 else ""
+            diff = _diff(before, after, contents, edited.get(path, b"")) if room > 0 else ""
             diff = diff if len(diff) <= room else ""
             room -= len(diff)
-            heading = f"- {path}: {purposes[after.change]}" + (f" ({question})" if question else "")
-            yield "\n".join((heading, *_moves(before, after), diff)).strip()
+            notes = "; ".join(filter(None, (*_moves(before, after), "" if question == MARKED else question)))
+            heading = f"  {path}: {notes}" if notes else f"  {path}"
+            diffs.setdefault(after.change, []).append(f"{heading}\n{diff}" if diff else heading)
+    return {number: OtherChange(titles[number], diffs=texts) for number, texts in diffs.items()}
 
 
 def _moves(before: FileVersion, after: FileVersion) -> Iterator[str]:
@@ -72,11 +104,35 @@ def _moves(before: FileVersion, after: FileVersion) -> Iterator[str]:
         yield f"renamed from {before.path} to {after.path}"
 
 
-def _diff(before: FileVersion, after: FileVersion, contents: Mapping[str, bytes]) -> str:
-    texts = [contents.get(version.entry.blob, b"") if version.entry else b"" for version in (before, after)]
+def _diff(before: FileVersion, after: FileVersion, contents: Mapping[str, bytes], edited: bytes) -> str:
+    old, new = (contents.get(file.entry.blob, b"") if file.entry else b"" for file in (before, after))
     if after.entry is None or any(
-        b"\0" in text[:BINARY_PROBE] or len(text) > _MAX_DIFFED_BYTES for text in texts
+        b"\0" in text[:BINARY_PROBE] or len(text) > _MAX_DIFFED_BYTES for text in (old, new)
     ):
         return ""
-    old, new = (text.decode(errors="replace").split("\n") for text in texts)
-    return "\n".join(list(unified_diff(old, new, lineterm="", n=1))[2:])
+    patch = pygit2.Patch.create_from(old, new, context_lines=1)  # its hunks point into its memory
+    hunks = [
+        (hunk.header, [(line.origin, line.raw_content) for line in hunk.lines if line.origin in " +-"])
+        for hunk in patch.hunks
+    ]
+    shown = hunks
+    if sum(len(line) for _, lines in hunks for _, line in lines) > MAX_WHOLE_DIFF_CHARS:
+        surplus = Counter(split_lines(edited))
+        surplus.subtract(split_lines(new))
+        shown = [hunk for hunk in hunks if any(_is_undone(*line, surplus) for line in hunk[1])] or hunks
+    text = "\n".join(
+        f"    {line}".rstrip()
+        for header, lines in shown
+        for line in (header, *(origin + line.decode(errors="replace") for origin, line in lines))
+    )
+    others = len(hunks) - len(shown)
+    return (
+        f"{text}\n    (Hunks that don't touch your edits: {others} more. Keep them.)\n"
+        if others
+        else f"{text}\n"
+    )
+
+
+def _is_undone(origin: str, line: bytes, surplus: Mapping[bytes, int]) -> bool:
+    """Return whether the agent's version lacks a line that a change has added, or has one that it removed."""
+    return bool(line.strip()) and {"+": surplus[line] < 0, "-": surplus[line] > 0}.get(origin, False)

@@ -22,7 +22,6 @@ from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
 
-_MAX_LABEL = 80
 _AT_ONCE = 2
 """Checkouts that are written at the same time. With more, the first of many agents would start last, too."""
 
@@ -157,13 +156,9 @@ class _Newer:
     async def read(self, number: int) -> SnapshotTree:
         return await self.snapshots.read(self.workspace, number)
 
-    async def labels(self, since: int, number: int) -> Mapping[str, str]:
+    async def changed_paths(self, since: int, number: int) -> set[str]:
         changes = await self.workspaces.changes(self.workspace, since, number)
-        return {
-            path: " ".join(f"change {change.number}: {change.summary or change.role}".split())[:_MAX_LABEL]
-            for change in changes
-            for path, _, _ in change.files
-        }
+        return {path for change in changes for path, _, _ in change.files}
 
 
 def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:

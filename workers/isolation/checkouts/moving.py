@@ -47,8 +47,8 @@ class Newer(Protocol):
 
     async def read(self, number: int) -> SnapshotTree: ...
 
-    async def labels(self, since: int, number: int) -> Mapping[str, str]:
-        """Return the purpose of each file's last change after `since`, by path."""
+    async def changed_paths(self, since: int, number: int) -> set[str]:
+        """Return the paths that any change after `since` has changed, also if a later one undid that."""
         ...
 
 
@@ -75,16 +75,16 @@ class Mover:
 
     async def _try_to_move(self, number: int, *, with_markers: bool) -> Moved | None:
         work = self._work
-        labels = await self._newer.labels(work.tree.number, number)
+        changed = await self._newer.changed_paths(work.tree.number, number)
         newest = await self._newer.read(number)
-        listing = await asyncio.to_thread(work.list, {*labels, *newest.files.since(work.tree.files)})
+        listing = await asyncio.to_thread(work.list, {*changed, *newest.files.since(work.tree.files)})
         differences = await asyncio.to_thread(find_edits, work, listing)
         edits = {edit.path: edit for edit in differences.changes}
         best, conflicts = Move(work.tree), dict[str, str]()
         low, high, target = work.tree.number + 1, number, number
         while low <= high:
             tree = newest if target == number else await self._newer.read(target)
-            move = await asyncio.to_thread(plan_move, work.tree, tree, edits, labels)
+            move = await asyncio.to_thread(plan_move, work.tree, tree, edits)
             # Edits that can't be proposed are still the program's work.
             for path in differences.left_out.keys() & move.files.keys():
                 move.conflicts[path] = differences.left_out[path]

@@ -57,7 +57,7 @@ def _merge_edits(
 ) -> tuple[Move, list[FileChange]]:
     """Return edits of `old` as edits of `new`, with the plan of that merge."""
     mine = with_edits(old, edits)
-    move = plan_move(old, new, {edit.path: edit for edit in edits}, {})
+    move = plan_move(old, new, {edit.path: edit for edit in edits})
     merged = []
     for path, entry in ({edit.path: edit.after for edit in edits} | move.files).items():
         if entry != new.files.get(path):

@@ -58,16 +58,13 @@ def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
     return tree.changed(files)
 
 
-def plan_move(
-    old: SnapshotTree, new: SnapshotTree, edits: Mapping[str, FileChange], labels: Mapping[str, str]
-) -> Move:
+def plan_move(old: SnapshotTree, new: SnapshotTree, edits: Mapping[str, FileChange]) -> Move:
     """Merge a program's edits with the changes of others.
 
     Args:
         old: the snapshot that the checkout holds.
         new: a newer one.
         edits: the program's edits, by path.
-        labels: the purpose of each file's last change by others, which labels their side of a conflict.
     """
     moved = set(new.files.since(old.files))
     # No program's edit has such a path, and libgit2 would refuse some of them.
@@ -93,9 +90,9 @@ def plan_move(
         new.contents.add(wanted[file.path].blob, file.content)
         if against := objections(file.path, file.content, file.sides):
             clash = Clash(file.path, "; ".join(against), file.sides, wanted[file.path].mode)
-            _resolve(clash, move, wanted, mine, labels)
+            _resolve(clash, move, wanted, mine)
     for clash in tree.clashes:
-        _resolve(clash, move, wanted, mine, labels)
+        _resolve(clash, move, wanted, mine)
     _separate(move, wanted, mine)
     for path in paths | wanted.keys():
         if wanted.get(path) != mine.get(path):
@@ -124,14 +121,12 @@ def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -
         move.conflicts[path] = "one side made it a directory"
 
 
-def _resolve(
-    clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry], labels: Mapping[str, str]
-) -> None:
+def _resolve(clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:
     """Choose the content of a conflicting file: both sides between markers, or else that of the others."""
     path, sides = clash.path, clash.sides
     move.conflicts[path] = clash.reason
     if sides is not None and sides.ours is not None and sides.theirs is not None:
-        content = mark_conflicts(sides.base, sides.theirs, sides.ours, (YOURS, labels.get(path, OTHERS)))
+        content = mark_conflicts(sides.base, sides.theirs, sides.ours, (YOURS, OTHERS))
         if has_conflict(content):
             wanted[path] = Entry(blob=blob_id(content), mode=clash.mode)
             move.tree.contents.add(wanted[path].blob, content)

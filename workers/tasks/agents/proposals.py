@@ -15,6 +15,7 @@ from codeconvoy.schemas.results import Result, Reviewed
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Plan, Vote
 from codeconvoy.workers.agents.validators import writable
+from codeconvoy.workers.git.commit_text import message_from
 from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.merge.losses import is_repeated
 from codeconvoy.workers.merge.object_store import file_entry, object_store
@@ -48,8 +49,10 @@ def proposal_of(
         result=result,
         agent_id=agent_id,
         role=task.role,
-        summary=answer.summary if isinstance(answer, Edits) else "",
-        message=(answer.message or answer.summary.strip() or task.goal) if isinstance(answer, Edits) else "",
+        summary=(answer.message.partition("\n")[0] or answer.summary) if isinstance(answer, Edits) else "",
+        message=(answer.message or answer.summary.strip() or message_from(task.goal))
+        if isinstance(answer, Edits)
+        else "",
         usage=answer.usage,
     )
 

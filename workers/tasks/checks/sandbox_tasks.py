@@ -210,7 +210,7 @@ async def _compare(
         raise AgentError(outcome.output)
     else:
         verdict = "regressed" if blame is Blame.CHANGE else "failed"
-    return Tested(outcome=verdict, detail=outcome.output, cause=outcome.cause)
+    return Tested(outcome=verdict, detail=outcome.digest, cause=outcome.cause)
 
 
 def _raise_for_download(outcome: CommandOutcome) -> None:

@@ -82,7 +82,7 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         last,
         status=CheckOutcome.TIMED_OUT if any(outcome.timed_out for outcome in outcomes) else last.status,
         output=end_of("\n\n".join(sections)),
-        excerpt="\n".join(outcome.excerpt for outcome in failed.values()),
+        excerpt="\n".join(f"[{name} failed]\n{outcome.excerpt}" for name, outcome in failed.items()),
         tests_passed=last.tests_passed if failed else sum(outcome.tests_passed for outcome in outcomes),
         seconds=max(outcome.seconds for outcome in outcomes),
         is_remembered=all(outcome.is_remembered for outcome in outcomes),

@@ -188,7 +188,7 @@ def test_a_proposal_that_is_sent_back_is_done_again_then_by_a_person() -> None:
     world.send_back(first, "both changed f", Strategy.THREE_WAY)
     second, work = world.one(EditWork)
     assert second.former == EarlierProposal(proposal=1)
-    assert work.feedback == ("both changed f\nthree_way: no",)
+    assert work.feedback == ("both changed f",) and work.was_overtaken
     assert second.terms.is_last_round
     world.send_back(second)
     assert world.doing() == [], "no worker is asked"

@@ -35,7 +35,7 @@ def test_strong_consistency_holds_for_what_was_read_in_earlier_rounds(
 
     assert agent.do_round(overtaken) is AnswerKind.SENT_BACK
     answer = agent.do_round(read if reads_again else lambda root: None)
-    assert "\n- config.py: edit config.py, old.py\n- old.py: " in agent.told
+    assert "\n- edit config.py, old.py (config.py, old.py)" in agent.told
     assert answer is (AnswerKind.LANDED if reads_again else AnswerKind.SENT_BACK)
 
 
@@ -43,7 +43,7 @@ def test_an_agent_s_own_change_is_no_news_to_it(tmp_path: Path) -> None:
     agent = Agent(tmp_path)
     assert agent.do_round(lambda root: (root / "a.py").write_text("x = 10\n")) is AnswerKind.LANDED
     assert agent.do_round(lambda root: (root / "b.py").write_text("x = 10\n")) is AnswerKind.LANDED
-    assert "Others" not in agent.told
+    assert "of others" not in agent.told
 
 
 def write(path: str, content: bytes) -> Script:
@@ -182,7 +182,7 @@ def test_conflicts_without_markers_undo_nothing_until_the_agent_decides(tmp_path
     with pytest.raises(AgentError, match=r"it left b\.py~yours, logo~yours"):
         agent.do_round(read)
     assert agent.do_round(lambda root: shell(root, "mv logo~yours logo; rm b.py~yours")) is AnswerKind.LANDED
-    assert "conflicts, marked as git does: b.py, logo, old.py. Resolve" in agent.told
+    assert all(path in agent.told.partition("These changes")[0] for path in ("b.py", "logo", "old.py"))
     assert [agent.content(path) for path in ("logo", "old.py", "b.py")] == [b"\0 2", b"y = 2\n", None]
     assert [(one.path, one.is_undone) for one in agent.former.proposal.payload.result.overlaps] == [
         ("logo", True)
@@ -196,7 +196,7 @@ def test_an_interrupted_round_is_told_of_markers_that_it_has_not_seen(tmp_path: 
     agent.world.edit({"two.py": two(1, 6)})
     agent.interrupt_round(write("two.py", two(1, 7)))
     assert agent.do_round(write("two.py", two(1, 8))) is AnswerKind.LANDED
-    assert "conflicts, marked as git does: two.py. Resolve" in agent.told
+    assert "Resolve the merge conflicts in two.py. " in agent.told
 
 
 def unavailable_once(agent: Agent, call: str, monkeypatch: pytest.MonkeyPatch) -> None:

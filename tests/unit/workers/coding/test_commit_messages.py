@@ -1,11 +1,11 @@
-"""The commit message of a coding agent's work comes from its commits, else from the goal."""
+"""A coding agent's commit message is the one it gives, else that of its commits, else the goal."""
 
 import asyncio
 import math
 
 import pytest
 
-from codeconvoy.workers.coding.rounds.commit_message import commit_message
+from codeconvoy.workers.coding.rounds.commit_message import commit_message, split_off_commit
 from tests.support.worlds.checkout_world import CheckoutWorld, as_agent, move
 
 
@@ -70,9 +70,9 @@ LONG = "word " * 20 + "end"
             "Fix a.py, e.g. Foo now. Then test",
             [],
             "",
-            "Fix a.py, e.g. Foo now\n\nFix a.py, e.g. Foo now. Then test",
+            "Fix a.py, e.g. Foo now\n\nThen test",
         ),
-        (LONG, [], "", f"{'word ' * 13}word…\n\n{LONG}"),
+        (LONG, [], "", f"{'word ' * 13}word…\n\n{'word ' * 13}word\n{'word ' * 6}end"),
         ("Goal", ["one\n\nwhy", "two", "two"], "", "one\n\nwhy\n\ntwo"),
         ("Goal", [], "one", "one"),
         ("Goal", ["one", "Resolve conflicts"], "one", "one\n\nResolve conflicts"),
@@ -82,3 +82,26 @@ LONG = "word " * 20 + "end"
 )
 def test_the_message_is_the_agent_s_own_or_else_the_goal(goal, own, earlier, message):
     assert commit_message(goal, own, earlier) == message
+
+
+@pytest.mark.parametrize(
+    ("text", "given", "rest"),
+    [
+        ("Done! All tests pass.", "", "Done! All tests pass."),
+        ("Done.\n\nCOMMIT: Add tags\n\nUsers asked.", "Add tags\n\nUsers asked.", "Done."),
+        ("**COMMIT:** Add tags", "Add tags", ""),
+        ("**COMMIT: Add tags**\n\nWhy.", "Add tags\n\nWhy.", ""),
+        ("## COMMIT\n```\nAdd tags\n\nWhy.\n```\nAnything else?", "Add tags\n\nWhy.", "Anything else?"),
+        ("Done.\n```\nCOMMIT: Add tags\n```\nBye", "Add tags", "Done.\nBye"),
+        ("COMMIT: Drop tags\n\nREASON: they are gone", "Drop tags", "REASON: they are gone"),
+        ("It runs COMMIT: twice\nCOMMITTED: yes", "", "It runs COMMIT: twice\nCOMMITTED: yes"),
+    ],
+)
+def test_only_what_is_marked_in_a_final_message_is_a_commit_message(text, given, rest):
+    assert split_off_commit(text) == (given, rest)
+
+
+def test_a_given_message_replaces_the_others_except_for_their_trailers():
+    own = ["Resolve conflicts\n\nSigned-off-by: Ann <ann@example.org>"]
+    message = commit_message("Goal", own, "First try\n\nCloses #12", "## Add `tags`.\nUsers asked.")
+    assert message == "Add tags\n\nUsers asked.\n\nCloses #12\nSigned-off-by: Ann <ann@example.org>"

@@ -28,6 +28,54 @@ _ERRORS = (
 )
 _SUMMARY = re.compile("|".join((r"\W*$", *gather(lambda ecosystem: ecosystem.last_lines))))
 """Lines with which tools end, whatever has failed."""
+_TOTALS = re.compile(
+    r"(?i).*\b\d+ (?:passed|failed|passing|failing|failures?|errors?|problems?|tests? (?:failed|completed))\b"
+    r"|\W*(?:Ran \d+ tests?|FAILED \(|(?:tests|pass|fail) \d+$|(?:\w+\] )?Tests run: |FAIL\s+\S+\s+[\d.]+s$)"
+)
+_DETAIL = re.compile(r"E {2,}|> {2,}|_{3,} .+ _{3,}$|\[\S+ failed\]$|\s*\S+\.\w+:\d+: ")
+"""pytest's headings and marked lines, the heading of a named check, and a message with its place."""
+MAX_DIGEST_CHARS = 3_200
+_MAX_QUOTED_CHARS = 240
+_QUOTED_TESTS, _QUOTED_TOTALS, _LINES_BEFORE, _LINES_AFTER = 10, 6, 3, 8
+
+
+def digest_of(output: str) -> str:
+    """Shorten a failed command's output to its totals, its failing tests, and the first errors."""
+    if len(output) <= MAX_DIGEST_CHARS:
+        return output
+    lines = [line.rstrip()[:_MAX_LINE_CHARS] for line in without_colours(output).splitlines() if line.strip()]
+    quoted, room = dict[int, str](), MAX_DIGEST_CHARS
+    for index in _by_importance(lines):
+        if index in quoted or not 0 <= index < len(lines):
+            continue
+        line = (
+            lines[index]
+            if len(lines[index]) <= _MAX_QUOTED_CHARS
+            else shorten(lines[index], _MAX_QUOTED_CHARS)
+        )
+        if (room := room - len(line) - len("\n[…]\n")) < 0:
+            break
+        quoted[index] = line
+    return "\n".join(
+        quoted[index] if index == 0 or index - 1 in quoted else f"[…]\n{quoted[index]}"
+        for index in sorted(quoted)
+    )
+
+
+def _by_importance(lines: Sequence[str]) -> Iterator[int]:
+    def find(patterns: Sequence[str]) -> list[int]:
+        compiled = [re.compile(pattern) for pattern in patterns]
+        return [index for index, line in enumerate(lines) if any(p.match(line.lstrip()) for p in compiled)]
+
+    tests, errors = find(_FAILED_TESTS), find((*_ERRORS, _DETAIL.pattern))
+    errors = [index for index in errors if "Warning: " not in lines[index]]
+    yield from find((_TOTALS.pattern,))[-_QUOTED_TOTALS:]
+    yield len(lines) - 1
+    yield from tests[:_QUOTED_TESTS]
+    for index in sorted({*errors, *tests}):
+        yield from (index, *range(index - _LINES_BEFORE, index + _LINES_AFTER))
+    if not (tests or errors):
+        yield from reversed(range(len(lines)))
 
 
 def find_cause(output: str) -> str:

@@ -7,7 +7,7 @@ from typing import Self
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.workers.tasks.checks.commands.causes import find_failed_tests
+from codeconvoy.workers.tasks.checks.commands.causes import digest_of, find_failed_tests
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport
 
 OUTPUT_CHARS = 8_000
@@ -99,6 +99,13 @@ class CommandOutcome:
             return []
         reported = sorted(map(str, self.junit.failed)) if self.junit else []
         return reported or find_failed_tests(self.excerpt or self.output)
+
+    @property
+    def digest(self) -> str:
+        """The output for an agent that is to mend a failure. After a timeout, its end shows what hangs."""
+        if self.status is not CheckOutcome.FAILED:
+            return self.output
+        return digest_of(self.excerpt if len(self.excerpt) > OUTPUT_CHARS else self.output)
 
     @property
     def has_verdict(self) -> bool:

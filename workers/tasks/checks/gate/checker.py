@@ -117,7 +117,7 @@ class SandboxChecker(Checker):
         outcome = replace(
             outcome,
             status=CheckOutcome.NOT_STARTED if is_unstarted else outcome.status,
-            output=outcome.output or "no output",
+            output=outcome.digest or "no output",
             junit=junit,
             excerpt="",
         )

@@ -75,10 +75,10 @@ def test_a_merge_fills_the_regions_alone() -> None:
     (call,) = provider.asked
     prompt = call.messages[0].content
     for told in (
-        "a region is left, 1 in all",
-        "- adder: adds zero (goal: add)",
-        "- typer: makes an int (goal: type)",
-        "three_way: both changed line 5",
+        "conflicts in a.py: 1 in all",
+        "- adds zero",
+        "- makes an int",
+        "- both changed line 5",
         "Region 1 before both sides changed it",
         "Region 1 on side 2",
         "+    return int(1)",

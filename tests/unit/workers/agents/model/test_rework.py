@@ -41,7 +41,7 @@ def test_an_edit_that_did_not_land_is_continued() -> None:
     assert "line 20\n" not in answer.content, "what it did not change is not said again"
     told = (
         "stale: moved",
-        "by namer (names it)",
+        "(names it)",
         "-line 25\n+theirs",
         "-b = 1\n+b = 2",
         "None of your earlier",

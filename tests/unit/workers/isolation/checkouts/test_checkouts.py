@@ -210,7 +210,7 @@ def test_conflicts_get_markers_that_name_the_other_change(place: CheckoutWorld) 
     moved = move(checkout, 1, with_markers=True)
     assert (moved.snapshot, list(moved.conflicts)) == (1, ["pkg/b.py"])
     assert (checkout.path / "pkg/b.py").read_bytes() == (
-        b"<<<<<<< yours\nb = 3\n=======\nb = 2\n>>>>>>> change 1: edit pkg/b.py\n"
+        b"<<<<<<< yours\nb = 3\n=======\nb = 2\n>>>>>>> others\n"
     )
     (edit,) = collect(checkout).edits
     assert edit.before == place.world.log.workspace.file("pkg/b.py").entry

@@ -1,0 +1,296 @@
+"""What an agent reads when its work comes back. Three agents change one function, each with a long goal."""
+
+import asyncio
+import subprocess
+import sys
+from dataclasses import replace as replace_fields
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.reasons import FailsAtGate, NotApproved, as_feedback
+from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.votes import Ballot
+from codeconvoy.workers.agents.contract import EarlierWork, Intent
+from codeconvoy.workers.agents.model.prompts import build
+from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
+from codeconvoy.workers.coding.turns.inbox import Inbox
+from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.coding.wording.messages import loop_message
+from codeconvoy.workers.git.commit_text import message_from, title_of
+from codeconvoy.workers.tasks.checks.commands.causes import find_cause
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end_of
+from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
+from tests.support.agents import contexts
+from tests.support.agents.agent_rounds import Agent, follow
+
+PATH = "src/termui.py"
+DETAILS = (
+    "\n\nKeep the present behaviour if the parameter is not given, since many scripts depend on it. "
+    "Document the parameter in the docstring and in docs/prompts.md.\n\n## Done when\n\n"
+    + "".join(f"- the case {number} of the tests in `tests/test_termui.py` passes\n" for number in range(12))
+)
+GOALS = {
+    "timeout": f"# Add a `timeout` to **prompt()**{DETAILS}",
+    "attempts": f"Limit the attempts of `prompt()`, so that scripts with bad input end at last.{DETAILS}",
+    "strip": f"/implement Let prompt() strip the answer{DETAILS}",
+}
+
+
+def termui(*features):
+    parameters = "".join(f"    {name}=None,\n" for name in features)
+    helpers = "".join(
+        f"\n\ndef _apply_{name}(value, {name}):\n"
+        + "".join(f"    value = _check_{name}(value, {name}, step={step})\n" for step in range(20))
+        for name in features
+    )
+    return (
+        f"import sys\n{helpers if 'timeout' in features else ''}\n\n"
+        f"def prompt(\n    text,\n    default=None,\n{parameters}):\n"
+        '    """Ask the user for a value."""\n    sys.stdout.write(text)\n    sys.stdout.flush()\n'
+        f"    value = {'read_line(timeout)' if 'timeout' in features else 'input()'}\n"
+        f"    {'return value.strip() or default' if 'strip' in features else 'return value or default'}\n"
+    ).encode()
+
+
+def docs(*features):
+    sections = (f"## {name}\n\n{'Supported.' if name in features else 'Not yet.'}\n\n\n" for name in GOALS)
+    return "".join(sections).encode()
+
+
+class Author:
+    """The agent with the goal `strip`."""
+
+    def __init__(self, root):
+        self.agent = Agent(root, {PATH: termui(), "docs/prompts.md": docs(), "src/core.py": b"LIMIT = 1\n"})
+        self.agent.task = replace(
+            self.agent.task, path="", goal=GOALS["strip"], work=EditWork(), terms=Terms()
+        )
+        self.landed = []
+
+    def edit(self, root):
+        (root / "src/core.py").read_bytes()
+        (root / PATH).write_bytes(termui("strip"))
+        (root / "docs/prompts.md").write_bytes(docs("strip"))
+
+    def land(self, name):
+        self.landed.append(name)
+        text = termui(*self.landed).replace(b"def _apply_attempts", b"def _count_attempts")
+        files = {
+            PATH: text,
+            "docs/prompts.md": docs(*self.landed),
+            "src/core.py": b"LIMIT = %d\n" % len(text),
+        }
+        self.agent.world.edit(files, summary=title_of(GOALS[name]))
+
+    def land_in_core(self):
+        self.agent.world.edit({"src/core.py": b"LIMIT = 5\n"}, summary="Raise the limit")
+
+    def resume(self, messages=(), **work):
+        """Begin the next round. Return its first message, and the checkout."""
+        self.agent.task = replace(self.agent.task, work=EditWork(messages=messages, **work))
+
+        def stop(root):
+            raise AgentError("stopped")
+
+        editing = self.agent.begin(stop)
+        editing.run.inbox = Inbox(messages)
+        with pytest.raises(AgentError, match="stopped"):
+            asyncio.run(editing.complete(self.agent.former))
+        return f"{editing.run.told}\n\n{editing.run.inbox.take()}", editing.checkout.path
+
+    def objection(self, editing):
+        return asyncio.run(editing._judge(Ended(Progress(has_ended=True, summary="Done")))).message
+
+
+@pytest.fixture
+def author(tmp_path):
+    return Author(tmp_path)
+
+
+@pytest.fixture
+def drafted(author):
+    author.agent.interrupt_round(author.edit)
+    author.agent.task = replace(author.agent.task, round=1)
+    return author
+
+
+@pytest.fixture(scope="module")
+def failure(tmp_path_factory):
+    """A real run of pytest, whose failure is followed by more warnings than the end of an output holds."""
+    root = tmp_path_factory.mktemp("project")
+    (root / "test_termui.py").write_text(
+        "import warnings\n\n\ndef test_strips():\n    assert ' yes '.lstrip() == 'yes'\n\n\n"
+        "def test_old_names():\n    for number in range(200):\n"
+        "        warnings.warn(f'name {number} is deprecated', DeprecationWarning)\n"
+    )
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
+    environment = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "COLUMNS": "80"}
+    output = subprocess.run(
+        command, cwd=root, env=environment, capture_output=True, text=True, check=False
+    ).stdout
+    output = output.replace(f"{root}/", "").rpartition(" in ")[0] + " in 0.1s"
+    assert "AssertionError: assert" not in end_of(output).partition("short test summary")[0]
+    return CommandOutcome(CheckOutcome.FAILED, end_of(output), cause=find_cause(output), excerpt=output)
+
+
+def test_conflict(drafted, message):
+    drafted.land("timeout")
+    drafted.land("attempts")
+    text, root = drafted.resume(feedback=(f"{PATH}: both sides changed the same lines",), was_overtaken=True)
+    message("sent_back/conflict", text)
+    message(
+        "sent_back/conflict_markers", "def prompt(" + (root / PATH).read_text().partition("def prompt(")[2]
+    )
+
+
+def test_conflict_without_markers(drafted, message):
+    drafted.agent.world.edit({"docs/prompts.md": None}, summary="Move the manual to the wiki")
+    message("sent_back/conflict_deleted", drafted.resume(feedback=("deleted",), was_overtaken=True)[0])
+
+
+def test_stale_read(drafted, message):
+    drafted.land_in_core()
+    message("sent_back/stale_read", drafted.resume(feedback=("changed since",), was_overtaken=True)[0])
+
+
+def test_changes_while_it_runs(author, message):
+    editing = author.agent.begin(author.edit)
+    author.edit(editing.checkout.path)
+    author.land_in_core()
+    message("sent_back/changed_while_running", follow(editing))
+
+
+def test_undone_work(author, message):
+    editing = author.agent.begin(author.edit)
+    author.land("timeout")
+    follow(editing)
+    (editing.checkout.path / PATH).write_bytes(termui("strip"))
+    message("sent_back/undone_work", author.objection(editing))
+    assert ">>>>>>> Add a timeout to prompt()\n" in (editing.checkout.path / PATH).read_text()
+
+
+def test_failed_check(author, failure, message):
+    async def fail(tree, edits):
+        return failure
+
+    editing = author.agent.begin(author.edit)
+    editing._check = SimpleNamespace(command="pytest -q", failure=fail, commands=editing._check.commands)
+    author.edit(editing.checkout.path)
+    message("sent_back/failed_check", author.objection(editing))
+
+
+def test_failed_gate(drafted, failure, message):
+    drafted.agent.world.edit({"old.py": None}, summary="Remove the old names")
+    drafted.agent.task = replace(drafted.agent.task, terms=Terms(is_gated=True))
+    feedback = as_feedback(FailsAtGate(failure.cause, None, failure.digest))
+    message("sent_back/failed_gate", drafted.resume(feedback=(feedback,))[0])
+
+
+REJECTED = NotApproved(
+    (Ballot(voter="reviewer", approved=False, comments=f"{PATH}:13: this also strips passwords."),), True
+)
+
+
+def test_rejected_review(drafted, message):
+    drafted.agent.task = replace(drafted.agent.task, terms=Terms(hold=True))
+    message("sent_back/rejected_review", drafted.resume(feedback=(as_feedback(REJECTED),))[0])
+
+
+def test_failed_hook(author, message):
+    async def refuse(tree, edited):
+        return HookResult(refusal=f"ruff....Failed\n{PATH}:7:5: ARG001 Unused function argument: `strip`")
+
+    editing = author.agent.begin(author.edit)
+    editing._hooks = AgentHooks(SimpleNamespace(hooks=("pre-commit",), run=refuse), bool, print)
+    author.edit(editing.checkout.path)
+    message("sent_back/failed_hook", author.objection(editing))
+
+
+def test_loop(message):
+    message("sent_back/loop", loop_message("the same call 5 times, with the same result: Bash pytest -q"))
+
+
+def test_interrupted(drafted, message):
+    message("sent_back/interrupted", drafted.resume()[0])
+
+
+def test_an_answer_does_not_repeat_the_feedback(drafted, message):
+    answer = UserMessage(number=1, text="No, leave them.", question="Shall passwords be stripped too?")
+    message("sent_back/answer", drafted.resume((answer,), feedback=(as_feedback(REJECTED),))[0])
+
+
+def test_the_commit_keeps_the_agent_s_message_through_a_rework(author, message):
+    def propose(summary):
+        editing = author.agent.begin(author.edit)
+
+        async def run_turn(description, text, news):
+            author.edit(editing.checkout.path)
+            editing.run.summary = summary
+            return Ended(Progress(has_ended=True, summary=summary))
+
+        editing.run._run_turn = run_turn
+        return asyncio.run(editing.complete(author.agent.former))
+
+    author.agent.interrupt_round(author.edit)
+    author.agent.task = replace(author.agent.task, round=1, work=EditWork(feedback=("no",)))
+    first = propose(
+        "All done!\n\n**COMMIT:** Strip the answer of `prompt()`\n\nPasted values often end in a blank, "
+        "which made choices fail. The new parameter is off by default."
+    )
+    assert (first.summary, first.result.reply) == ("Strip the answer of prompt()", "All done!")
+    former = author.agent.former
+    author.agent.former = replace(former, proposal=replace(former.proposal, payload=first))
+    message("commits/given", propose("I have resolved the conflict.").message)
+
+
+@pytest.mark.parametrize("name", GOALS)
+def test_commit_from_a_goal(name, message):
+    message(f"commits/goal_{name}", message_from(GOALS[name]))
+
+
+def model_prompt(context, kind=RoleKind.EDIT):
+    return build(context, Role(name="model", kind=kind, description="", provider="openai", model="m")).message
+
+
+def model_rework(now, **work):
+    former = EarlierWork(
+        shown={PATH: contexts.seen(termui(), PATH)},
+        made={PATH: contexts.seen(termui("strip"), PATH)},
+        has_landed=False,
+        moved={PATH: (Intent("generator", title_of(GOALS["attempts"])),)},
+    )
+    return model_prompt(
+        contexts.context(EditWork(**work), file=contexts.seen(now, PATH), former=former, round_=2)
+    )
+
+
+def test_conflict_of_a_model(message):
+    text = model_rework(
+        termui("attempts"), feedback=("both sides changed the same lines",), was_overtaken=True
+    )
+    message("sent_back/model_conflict", text)
+
+
+def test_failed_gate_of_a_model(failure, message):
+    feedback = (as_feedback(REJECTED), as_feedback(FailsAtGate(failure.cause, None, failure.digest)))
+    message("sent_back/model_failed_gate", model_rework(termui(), feedback=feedback))
+
+
+def test_merge_by_a_model(message):
+    context = contexts.merging(termui(), (termui("attempts"), termui("strip")), PATH)
+    intents = tuple(
+        (Intent("generator", title_of(GOALS[name]), GOALS[name]),) for name in ("attempts", "strip")
+    )
+    context = replace_fields(context, merge=replace_fields(context.merge, intents=intents))
+    text = model_prompt(context, RoleKind.MERGE)
+    assert not any(strategy in text for strategy in (Strategy.THREE_WAY, Strategy.STRUCTURAL))
+    message("sent_back/model_merge", text)

@@ -1,0 +1,20 @@
+"""Names, in each conflict of a file, the changes that wrote the other side."""
+
+from collections.abc import Mapping
+
+from codeconvoy.workers.merge.file_history import History, find_writers
+from codeconvoy.workers.merge.markers import name_other_sides, take_other_side
+
+
+def label_conflicts(
+    marked: bytes, history: History, contents: Mapping[str, bytes], titles: Mapping[int, str]
+) -> bytes:
+    """Put titles on the closing markers. `contents` are by blob id, and `titles` by the change's number."""
+    theirs, spans = take_other_side(marked)
+    texts = [contents.get(version.entry.blob, b"") if version.entry else b"" for version in history]
+    by_index = {index: titles[file.change] for index, file in enumerate(history) if index}
+    labels = [
+        "; ".join(dict.fromkeys(by_index[index] for index in sorted(writers & by_index.keys())))
+        for writers in find_writers([*texts, theirs], spans)
+    ]
+    return name_other_sides(marked, labels)

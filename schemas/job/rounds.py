@@ -279,7 +279,7 @@ def _confirm_merge(step: Step, state: TaskState, answer: Answer) -> None:
         task = msgspec.structs.replace(task, work=work)
     conflict = state.conflict.updated(after_rework=answer.strategies)
     state = msgspec.structs.replace(state, task=task, conflict=conflict)
-    step.send_again(state, answer.reason, Strategy.REWORK)
+    step.send_again(state, Conflicts(answer.reason, ""), Strategy.REWORK)
 
 
 def _reason_in(answer: Answer) -> Reason:

@@ -152,6 +152,34 @@ def test_conflict(drafted, message):
     )
 
 
+def test_merge_to_confirm(tmp_path, message):
+    def source(parameter, overloads=()):
+        signatures = (f"@overload\ndef prompt(text, type: {name}, {parameter}): ...\n" for name in overloads)
+        function = (
+            f"def prompt(text, type=None{f', {parameter}' * bool(parameter)}):\n    return input(text)\n"
+        )
+        return f"from typing import overload\n\n{''.join(signatures)}{function}".encode()
+
+    agent = Agent(tmp_path, {PATH: source("")})
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=Terms())
+    agent.interrupt_round(lambda root: (root / PATH).write_bytes(source("strip=False")))
+    assert agent.former.proposal.payload.confirms_merges
+    agent.world.edit({PATH: source("timeout=None", ["int"])}, summary="Add a timeout to prompt()")
+    work = EditWork(feedback=("merged",), was_overtaken=True, confirmations=(2,))
+    agent.task, seen = replace(agent.task, round=1, work=work), []
+
+    def correct(root):
+        seen.append((root / PATH).read_bytes())
+        (root / PATH).write_bytes(source("timeout=None, strip=False", ["int"]))
+
+    agent.do_round(correct)
+    message("sent_back/merge_to_confirm", agent.told)
+    assert len(seen) == 1, "to correct their overload needs no further notice"
+    assert b"int, timeout=None): ...\ndef prompt(text, type=None, timeout=None, strip=False)" in seen[0]
+    assert agent.content(PATH).count(b"strip") == 2
+    assert not agent.former.proposal.payload.result.overlaps
+
+
 def test_conflict_without_markers(drafted, message):
     drafted.agent.world.edit({"docs/prompts.md": None}, summary="Move the manual to the wiki")
     message("sent_back/conflict_deleted", drafted.resume(feedback=("deleted",), was_overtaken=True)[0])

@@ -315,7 +315,8 @@ class EditRound:
             self.run.restore_session(session)
         self._unseen.continue_draft(stored)
         changed = await self._recall(stored, draft) if isinstance(draft, Proposed) else {}
-        resolve, conflicting = await self.others.explain_conflicts(self.run.conflicts)
+        drafted = draft.edits if isinstance(draft, Proposed) else ()
+        resolve, conflicting = await self.others.explain_conflicts(self.run.conflicts, drafted)
         is_own = stored.proposal.task_id == self.task.task_id
         has_asked = any(message.question for message in self.run.inbox.unread)
         # A stored conversation of the same round, or up to a question, holds the feedback already.
@@ -328,8 +329,8 @@ class EditRound:
             request = messages.again_message(self.task)
             if self.task.terms.is_gated and isinstance(draft, Proposed):
                 changed = {**await self._landed_since(draft.snapshot), **changed}
-        if resolve and isinstance(draft, Proposed):
-            changed = self._beside_conflicts(changed, conflicting, {edit.path for edit in draft.edits})
+        if resolve:
+            changed = self._beside_conflicts(changed, conflicting, {edit.path for edit in drafted})
         self._objection = stored.objection
         parts = request, resolve, stored.objection, messages.lost_message(stored.left_out)
         return "\n\n".join(filter(None, (*parts, messages.changes_message(changed))))

@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Notice, Proposed, StoredResult
+from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Edit, Notice, Proposed, StoredResult
 from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.coding.wording.messages import conflict_message
+from codeconvoy.workers.coding.wording.messages import confirm_message, conflict_message
 from codeconvoy.workers.coding.wording.undo_notice import (
     BY_HOOK,
     OtherChanges,
@@ -88,15 +88,19 @@ class OthersWork:
         if isinstance(draft.result, Worked) and not has_landed:
             self._restored = [overlap for overlap in draft.result.overlaps if not overlap.is_undone]
 
-    async def explain_conflicts(self, paths: Collection[str]) -> tuple[str, OtherChanges]:
-        """Return the request to resolve a draft's conflicts, and the changes that it conflicts with.
+    async def explain_conflicts(
+        self, paths: Collection[str], drafted: Sequence[Edit]
+    ) -> tuple[str, OtherChanges]:
+        """Return the request to resolve a draft's conflicts or confirm its merges, and the other changes.
 
         Those are named on the markers, and from now on they may be undone.
         """
-        if not paths:
+        to_confirm = self._checkout.to_confirm
+        if not (paths or to_confirm):
             return "", {}
         collected = {edit.path: edit for edit in (await self._checkout.collect()).edits}
-        edits = self._own_side(collected, paths)
+        unmerged = {edit.path: (edit.result, edit.content) for edit in drafted if edit.path in to_confirm}
+        edits = self._with_files(self._own_side(collected, paths), unmerged)
         changes, work = await self._read(edits)
         restoration = await asyncio.to_thread(
             work.restore, _changed(edits), self._guard(changes, is_notified=None)
@@ -115,7 +119,8 @@ class OthersWork:
             if path not in marked
         }
         shown = undone_changes(undoings, _titles(changes), work.contents, _contents(edits))
-        return conflict_message(marked, unmarked), shown
+        requests = conflict_message(marked, unmarked), confirm_message(to_confirm)
+        return "\n\n".join(filter(None, requests)), shown
 
     async def reconcile(self, collected: Collected) -> Reconciled:
         """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""

@@ -101,6 +101,19 @@ def conflict_message(marked: Sequence[str], unmarked: Mapping[str, bool]) -> str
     return "\n".join(parts)
 
 
+def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
+    """Ask the agent to read the definitions that rules have merged, by path; empty if there are none."""
+    places = listed(
+        [f"{', '.join(f'`{name}`' for name in names)} in {path}" for path, names in merged.items()]
+    )
+    return bool(merged) * (
+        f"Read {places} again. Others have changed the same code, and a program has merged both versions "
+        "without understanding them. Make sure that both changes work together, and that whatever one side "
+        "added, such as an overload, a call or a branch, also handles what the other side added. Correct "
+        "it if not. If all is right, end your turn without edits."
+    )
+
+
 def changes_message(changes: OtherChanges) -> str:
     """List what others have landed since the agent's last turn; empty if that is nothing."""
     again = " Read the named files again before you rely on them." * any(c.paths for c in changes.values())

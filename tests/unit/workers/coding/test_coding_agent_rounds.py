@@ -299,3 +299,14 @@ def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
     with pytest.raises(AgentError, match=r"half \(in stash@\{0\}\).*--diff"):
         asyncio.run(work.complete(None))
     assert "git stash drop" in work.run.told
+
+
+@pytest.mark.parametrize(
+    ("session", "confirmed", "confirms"), [("s", 7, True), ("s", 8, False), ("", 0, False)]
+)
+def test_only_a_conversation_confirms_merges_and_not_for_ever(tmp_path, session, confirmed, confirms):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, work=replace(agent.task.work, confirmations=(0,) * confirmed))
+    editing = agent.begin(lambda root: (root / "b.py").write_text("x = 2\n"))
+    editing.run.session_id = session
+    assert asyncio.run(editing.complete(None)).confirms_merges is confirms

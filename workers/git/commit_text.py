@@ -104,7 +104,7 @@ def _shortened(sentence: str) -> str:
         return sentence
     for ends in _CLAUSE_ENDS:
         clauses = [sentence[: end.start()] for end in ends.finditer(sentence, 0, 2 * MAX_TITLE_CHARS)]
-        for clause in reversed(clauses):
+        for clause in clauses:
             if _MIN_CLAUSE_CHARS <= len(clause) <= MAX_TITLE_CHARS and clause.count("(") == clause.count(")"):
                 return clause
     return f"{textwrap.wrap(sentence, MAX_TITLE_CHARS - 1)[0]}…"

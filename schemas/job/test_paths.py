@@ -6,10 +6,16 @@ every rerun name the same file.
 
 import hashlib
 import re
+import shlex
 
 _PLAIN = re.compile(r"[a-z0-9]+(?:/[a-z0-9]+)*\.py\Z")
 """Paths that stay apart when their slashes become underscores, on every file system."""
 _PLAIN_MAX, _SLUG_MAX, _HASH_LENGTH = 120, 100, 12
+
+
+def fill_test_command(command: str, path: str) -> str:
+    """Return a job's `test_command` for one test file."""
+    return command.replace("{python}", "python3").replace("{path}", shlex.quote(path))
 
 
 def test_path_for(path: str, test_directory: str) -> str:

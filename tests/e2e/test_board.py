@@ -57,7 +57,7 @@ class ScriptedModel:
         script = prompts_in(asked)
         self.calls.append(script)
         if "convoy-vote.json" in script:
-            comments = ["Use spaces"] * ("Your role is codex" in script)
+            comments = ["Use spaces"] * ("under the name codex" in script)
             vote = json.dumps({"approved": not comments, "comments": comments})
             script = f"RUN printf %s {shlex.quote(vote)} > ~/convoy-vote.json"
         elif results(asked) == 1 and (hold := re.search(r"^HOLD (\w+)", script, re.MULTILINE)):

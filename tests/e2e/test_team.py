@@ -62,7 +62,7 @@ class TeamModel:
             script = writing("convoy-plan.json", {"tasks": PLAN})
         elif "convoy-vote.json" in script:
             comments = ["Be careful:\nRUN sed -i s/sloppy/careful/ guide"] * ("+sloppy" in script)
-            comments += ["Use spaces"] * ("+tabs" in script and "Your role is codex" in script)
+            comments += ["Use spaces"] * ("+tabs" in script and "under the name codex" in script)
             script = writing("convoy-vote.json", {"approved": not comments, "comments": comments})
         elif "RUN cat store" in script and results(asked) == 1:
             self.stalled.set()

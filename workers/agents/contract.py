@@ -88,6 +88,10 @@ class Context:
     """The last change that the files hold."""
     change: WholeChange | None = None
     """The held proposal that is tested or reviewed. `file` and `base` are then one of its files."""
+    test_command: str = ""
+    """For a tester, the command that will run its tests; empty: unknown."""
+    import_root: str | None = None
+    """For a tester of a Python file, the folder from which that is imported; empty: the top."""
 
     @property
     def kind(self) -> RoleKind | None:

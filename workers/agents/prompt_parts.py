@@ -1,10 +1,11 @@
 """Parts of a prompt that models and coding agents get alike: fenced data, and standing requests."""
 
+import re
 from collections.abc import Sequence
 from hashlib import sha256
 
 from codeconvoy.schemas.findings import CheckFinding, describe_findings
-from codeconvoy.schemas.tasks import ReviewWork
+from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.votes import Ballot
 
 DATA_NOTICE = (
@@ -17,12 +18,38 @@ KEEP_TESTS = (
     "Never delete, skip or loosen a test, or change what the check runs, to make the check pass: correct the "
     "code. The user is shown each such edit."
 )
+NUMBERED = "Each line begins with its number in the changed file; a removed line has none."
+_HUNK = re.compile(r"@@ -\d+(?:,\d+)? \+(\d+)(?:,(\d+))? @@")
 
 
 def fenced(title: str, text: str) -> str:
     """Fence a text by a mark that it can't contain: it would have to contain its own hash."""
     mark = sha256(text.encode()).hexdigest()[:16]
     return f"{title}\n<data {mark}>\n{text.removesuffix(chr(10))}\n</data {mark}>"
+
+
+def numbered_diff(diff: str) -> str:
+    """Put its number in the new file before each line of a unified diff's hunks."""
+    lines: list[str] = []
+    number = end = 0
+    is_in_hunk = False
+    for line in diff.removesuffix("\n").split("\n"):
+        if hunk := _HUNK.match(line):
+            number, is_in_hunk = int(hunk[1]), True
+            end = number + int(hunk[2] or 1)
+            lines.append(line)
+        elif number < end and line.startswith((" ", "+")):
+            lines.append(f"{number:>5} {line}")
+            number += 1
+        else:
+            is_in_hunk = is_in_hunk and line.startswith(("-", "\\"))
+            lines.append(f"{'':>5} {line}" if is_in_hunk else line)
+    return "\n".join(lines)
+
+
+def reviewer_focus(task: Task, work: ReviewWork) -> str:
+    # With its name in the prompt, a reviewer never gets the recorded reply of another one.
+    return f"Look above all for: {work.lens}. Your vote is recorded under the name {task.role}."
 
 
 def weakening_parts(findings: Sequence[CheckFinding]) -> tuple[str, ...]:

@@ -2,9 +2,11 @@
 
 import re
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from typing import TypeVar
 
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.ecosystems.ecosystem import Ecosystem
 from codeconvoy.workers.ecosystems.go import GO
 from codeconvoy.workers.ecosystems.jvm import JVM
@@ -17,6 +19,8 @@ from codeconvoy.workers.ecosystems.rust import RUST
 
 ECOSYSTEMS = (GO, RUST, JVM, PYTHON, NODE, NATIVE, OTHERS)
 _Entry = TypeVar("_Entry")
+_SIMPLE_COMMAND = re.compile(r"""(?:\w+=\S* )*((?:[^'"`()<>|;&#\\\n]|'[^']*'|"[^"]*")+)""")
+"""Matches a command to which arguments can be appended. The group leaves out its variables."""
 
 
 def gather(field: Callable[[Ecosystem], Iterable[_Entry]]) -> tuple[_Entry, ...]:
@@ -36,6 +40,27 @@ def detect_kinds(files: ProjectFiles) -> list[ProjectKind]:
         for kind in kinds
     )
     return sorted(completed, key=lambda kind: not kind.check)
+
+
+def command_for_some_tests(check: str, files: ProjectFiles) -> str:
+    """Return a check's command with a placeholder that selects tests; empty if its tools are unknown.
+
+    The steps before the one that runs tests are kept, since that may need them.
+    """
+    steps = check.strip().split(" && ")
+    for count, step in enumerate(steps, 1):
+        if (simple := _SIMPLE_COMMAND.fullmatch(step)) is None:
+            break
+        for ecosystem in ECOSYSTEMS:
+            command, separator = simple[1], ""
+            if not any(earlier.startswith("cd ") for earlier in steps[:count]):
+                with suppress(BadInput):  # a manifest that does not parse has no scripts
+                    command, separator = ecosystem.script_of(command, files) or (command, "")
+            script = _SIMPLE_COMMAND.fullmatch(command)
+            for pattern, arguments in ecosystem.test_selections.items():
+                if script and re.fullmatch(pattern, script[1]):
+                    return f"{' && '.join(steps[:count])}{separator} {arguments}"
+    return ""
 
 
 def default_inputs(command: str) -> tuple[str, ...]:

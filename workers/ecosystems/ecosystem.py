@@ -147,6 +147,10 @@ class Ecosystem:
     """Globs of the files in an installation that a sandbox must see empty."""
 
     # Checks and finders
+    test_selections: Mapping[str, str] = field(default_factory=dict)
+    """Patterns for a command that runs tests, each with the arguments that make it run only some."""
+    script_of: Callable[[str, ProjectFiles], tuple[str, str] | None] = lambda command, files: None
+    """Return the project's script that a command runs, and the separator before further arguments for it."""
     failed_tests: tuple[str, ...] = ()
     """Patterns for a line of output that reports a failed test. The group is its name."""
     last_lines: tuple[str, ...] = ()
@@ -156,5 +160,7 @@ class Ecosystem:
     """Patterns for the comments that switch a linter off. The groups are the directive and its rules."""
 
 
+OPTIONS = r"(?: -\S+)*"
+"""Matches the arguments of a command if each is an option, so that none names the tests to run."""
 RULES = r"[\w@/.:*-]+(?:[ \t]*,[ \t]*[\w@/.:*-]+)*"
 """Matches the list of rules in a suppression."""

@@ -61,6 +61,7 @@ GO = Ecosystem(
     prefix_variables=("GOROOT",),
     home_programs=("go/bin",),
     installations={"pkg/tool": ("VERSION", "go.env", "api", "misc", "pkg", "src")},
+    test_selections={r"(?:go test|gotestsum .*--)(?!.* -args)(?: .*)?": "-run TEST_NAME"},
     failed_tests=(
         r"(?:--- FAIL: |=== FAIL: \S+ )(\S+) \(",  # Go, gotestsum
     ),

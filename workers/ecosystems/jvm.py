@@ -132,6 +132,9 @@ JVM = Ecosystem(
         "bin/m2.conf": ("boot", "conf/logging", "conf/toolchains.xml"),
     },
     secrets=("conf/settings.xml",),
+    test_selections={
+        r"(?:\S*/)?mvnw? (?:.* )?test(?: .*)?": "-Dsurefire.failIfNoSpecifiedTests=false -Dtest=TEST_CLASS"
+    },
     failed_tests=(
         r"\[ERROR\] (\S+) +(?:-- )?Time elapsed: .*<<< (?:FAILURE|ERROR)!",  # Surefire
         r"(\S+ > .+) FAILED$",  # Gradle

@@ -62,6 +62,7 @@ NATIVE = Ecosystem(
     },
     variables=("CC", "CXX", "CFLAGS", "CXXFLAGS", "CPPFLAGS", "LDFLAGS"),
     installations={"bin/cmake": ("share/cmake*",)},
+    test_selections={r"ctest(?: .*)?": "-R TEST_NAME"},
     failed_tests=(
         r"\d+ - (.+) \((?:Failed|Not Run|Timeout|SEGFAULT|Subprocess aborted)\)",  # CTest
     ),

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from codeconvoy.schemas.globs import matches
-from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, RULES, Ecosystem, Purpose, SettingsFile
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.project import REPORT_FILE, ProjectFiles, ProjectKind, Rank, Reporting
 from codeconvoy.workers.ecosystems.tool_settings import ASSIGNMENT, ToolSettings, assignments, read_existing
@@ -71,6 +71,14 @@ def _has_watching_tests(files: ProjectFiles, members: Mapping[str, Mapping[str, 
 def _script(files: ProjectFiles, manifest: str, name: str) -> str:
     script = str(files.table(manifest, "scripts").get(name, ""))
     return "" if "no test specified" in script else script  # the placeholder of `npm init`
+
+
+def _test_script(command: str, files: ProjectFiles) -> tuple[str, str] | None:
+    match = re.fullmatch(r"(npm|pnpm|yarn) (?:run )?test( -- .*)?", command)
+    if match is None or (match[2] and match[1] != "npm"):
+        return None
+    script = _script(files, _PACKAGE, "test") + (match[2] or "").removeprefix(" --")
+    return script, " --" if match[1] == "npm" and not match[2] else ""
 
 
 def _members(files: ProjectFiles) -> dict[str, Mapping[str, Any]]:
@@ -230,6 +238,12 @@ NODE = Ecosystem(
     variables=("NODE_ENV",),
     home_variables={"npm_config_prefix": ".local"},
     secrets=(".npmrc", "etc/npmrc", "versions/*/etc/npmrc"),
+    test_selections={
+        rf"(?:npx |\S*/)?(?:jest|vitest(?: run)?|node --test){OPTIONS}": "FILE",
+        r"(?:npx |\S*/)?(?:jest|vitest)(?: .*)?": "-t TEST_NAME",
+        r"(?:npx |\S*/)?mocha(?: .*)?": "--grep TEST_NAME",
+    },
+    script_of=_test_script,
     failed_tests=(
         r"not ok \d+ (?:- )?(?!.*# (?i:todo|skip))(.+)",  # TAP
         r"✖ (.+) \([\d.]+ms\)$",  # Node

@@ -1,6 +1,6 @@
 """The tools for which `convoy init` detects no commands: those of Ruby, PHP and .NET, and general ones."""
 
-from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, RULES, Ecosystem, Purpose, SettingsFile
 
 OTHERS = Ecosystem(
     manifests=("composer.json", "Gemfile", "mix.exs"),
@@ -14,6 +14,7 @@ OTHERS = Ecosystem(
         "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, nodenv
     },
     secrets=("plugins/*/.git/config",),
+    test_selections={rf"(?:bundle exec )?rspec{OPTIONS}": "FILE:LINE"},
     failed_tests=(r"rspec (\./\S+)",),
     settings_files=(
         SettingsFile(Purpose.TASKS, "just|task|rake", r"\.?[Jj]ustfile|Taskfile\.ya?ml|Rakefile"),

@@ -12,6 +12,7 @@ from typing import Any
 import tomli_w
 
 from codeconvoy.workers.ecosystems.ecosystem import (
+    OPTIONS,
     RULES,
     BuildTool,
     Ecosystem,
@@ -54,6 +55,9 @@ _UV_OPTIONS = (
 )
 CONDA_RECORDS = "conda-meta"
 """Holds an environment's stored variables, and the logins of channels in its history and packages' URLs."""
+_RUN = rf"(?:(?:\S*/)?(?:uv|poetry|pdm|pipenv) run{OPTIONS} )?"
+_PYTHON = r"(?:\S*/)?python[\d.]*"
+_PYTEST = rf"(?:{_PYTHON} -m |\S*/)?pytest"
 
 
 def _first_choice(files: ProjectFiles) -> ProjectKind | None:
@@ -345,6 +349,10 @@ PYTHON = Ecosystem(
         # Not a secret: this hook rewrites pyenv's read-only shims after `pip install`, and would fail.
         "pyenv.d/exec/pip-rehash.bash",
     ),
+    test_selections={
+        rf"{_RUN}{_PYTEST}{OPTIONS}": "FILE::TEST",
+        rf"{_RUN}(?:{_PYTEST}|{_PYTHON} -m unittest|{_PYTHON} manage\.py test)(?: .*)?": "-k TEST_NAME",
+    },
     failed_tests=(
         r"(?:FAILED|ERROR) ([^\s:]+\.py(?:::.+?)?)(?: - .*)?$",  # pytest
         r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest

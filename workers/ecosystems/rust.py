@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 import tomli_w
 
 from codeconvoy.workers.ecosystems.ecosystem import (
+    OPTIONS,
     BuildTool,
     Ecosystem,
     Purpose,
@@ -105,6 +106,7 @@ RUST = Ecosystem(
         VersionManager("rustup", "RUSTUP_HOME", ("HOME", ""), ".rustup", ("toolchains", "settings.toml")),
     ),
     secrets=("config.toml",),
+    test_selections={rf"cargo (?:test|nextest run){OPTIONS}": "TEST_NAME"},
     failed_tests=(
         r"test (.+) \.\.\. FAILED$",  # Cargo
         r"FAIL \[ *[\d.]+s\] (.+)",  # nextest

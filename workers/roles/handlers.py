@@ -184,8 +184,8 @@ class Handlers:
         proxy = ModelProxy(program.model, access, chain, has_internet=program.has_internet, pause=pause)
         tools = Tools(
             program=program,
-            # The default for models asks for Python's unittest, whatever the project uses.
-            instructions="" if role.prompt == DEFAULT_PROMPTS[RoleKind.TEST] else role.prompt,
+            # The defaults are for models without a checkout: they ask for unittest, and one file a task.
+            instructions="" if role.prompt in DEFAULT_PROMPTS.values() else role.prompt,
             workspaces=self.workspaces,
             records=self.records,
             checkouts=Checkouts(self.files),

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from codeconvoy.workers.agents.contract import Context, Intent
 from codeconvoy.workers.agents.model.delimiters import id_for
-from codeconvoy.workers.agents.prompt_parts import fenced
+from codeconvoy.workers.agents.prompt_parts import NUMBERED, fenced, numbered_diff
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import charset_of
 from codeconvoy.workers.source_code.text import EMPTY, UNENDED, Text, decode
@@ -35,6 +35,17 @@ def file_part(title: str, file: SeenFile) -> str:
         return f"{title}: {file.path} (there is no such file)"
     text = decode(file.content)
     return fenced(f"{title}: {file.path}{_written(text)}", text.shown)
+
+
+def numbered_file_part(title: str, file: SeenFile) -> str:
+    if file.content is None:
+        return file_part(title, file)
+    lines = (f"{number:>5} {line}" for number, line in enumerate(decode(file.content).lines, 1))
+    return fenced(f"{title}, with line numbers: {file.path}", "\n".join(lines))
+
+
+def numbered_diff_part(title: str, diff: str) -> str:
+    return fenced(f"{title}. {NUMBERED}", numbered_diff(diff))
 
 
 def _written(text: Text) -> str:

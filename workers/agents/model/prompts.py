@@ -14,7 +14,14 @@ from codeconvoy.workers.agents.contract import Context, Intent, Merge
 from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 from codeconvoy.workers.agents.model.delimiters import id_note, with_id
 from codeconvoy.workers.agents.model.edit_format import Mismatch
-from codeconvoy.workers.agents.model.fences import delimiter_id, diff_part, feedback_parts, file_part
+from codeconvoy.workers.agents.model.fences import (
+    delimiter_id,
+    diff_part,
+    feedback_parts,
+    file_part,
+    numbered_diff_part,
+    numbered_file_part,
+)
 from codeconvoy.workers.agents.model.prompt_room import Fitting, map_part, others_part, too_long
 from codeconvoy.workers.agents.model.region_format import how as regions_how
 from codeconvoy.workers.agents.model.region_format import merged_charset, shown
@@ -26,6 +33,7 @@ from codeconvoy.workers.agents.prompt_parts import (
     arbitration_parts,
     discussion_parts,
     fenced,
+    reviewer_focus,
     weakening_parts,
 )
 from codeconvoy.workers.agents.validators import writable
@@ -107,7 +115,7 @@ PLAN_SCHEMA: Mapping[str, object] = {
     "required": ["tasks"],
     "additionalProperties": False,
 }
-_VOTE = 'Answer with JSON only: {"approved": true or false, "comments": ["reasons, with line numbers"]}.'
+_VOTE = 'Answer with JSON only: {"approved": true or false, "comments": ["path:line: fault, remedy"]}.'
 _PLAN = (
     'Answer with JSON only: {"tasks": [{"role": "...", "path": "...", "goal": "...", "also": [], '
     '"reads": []}]}.'
@@ -229,10 +237,8 @@ def _review(context: Context, work: ReviewWork) -> list[str]:
     arbitration = arbitration_parts(work.ballots) if work.ballots else ()
     if context.change is not None:
         return [
-            # With its name in the prompt, a reviewer never gets the recorded reply of another one.
-            f"Review this change as a whole. Your role is {context.task.role}. "
-            f"Look above all for: {work.lens}.",
-            fenced("The change under review", context.change.diff),
+            f"Review this change, which was made for that goal. {reviewer_focus(context.task, work)}",
+            numbered_diff_part("The change under review", context.change.diff),
             *discussion,
             *weakening_parts(context.change.weakened),
             *arbitration,
@@ -240,7 +246,7 @@ def _review(context: Context, work: ReviewWork) -> list[str]:
     return [
         f"Review this change of {context.file.path}. Look above all for: {work.lens}.",
         diff_part("The change under review", context.base, context.file),
-        file_part("The file after the change", context.file),
+        numbered_file_part("The file after the change", context.file),
         *discussion,
         *arbitration,
     ]
@@ -250,6 +256,8 @@ def _test(context: Context, work: TestWork) -> list[str]:
     present = [version for version in context.others if version.path == work.test_path]
     return [
         f"Write tests for {context.file.path} into the one file {work.test_path}.",
+        *([f"They are run with: {context.test_command}"] if context.test_command else []),
+        *([] if context.import_root is None else [_import_note(context.file.path, context.import_root)]),
         file_part("The file to test", context.file),
         diff_part("What was changed in it", context.base, context.file)
         if context.change is None
@@ -257,6 +265,12 @@ def _test(context: Context, work: TestWork) -> list[str]:
         *(file_part("The test file as it is now", version) for version in present),
         *feedback_parts("An earlier test file for this task was not accepted, because:", work.feedback),
     ]
+
+
+def _import_note(path: str, root: str) -> str:
+    module = path.removeprefix(f"{root}/").removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+    folder = f"the repository's folder {root}" if root else "the top folder of the repository"
+    return f"Import the file as `{module}`. Put {folder} on sys.path first: the project may not be installed."
 
 
 def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
@@ -275,10 +289,7 @@ def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
             diff_part(f"All that side {i} changed", context.base, side, MAX_SIDE_LINES)
             for i, side in enumerate(sides, 1)
         ),
-        *feedback_parts(
-            "Tried before, without success:",
-            [f"{attempt.strategy}: {attempt.reason}" for attempt in work.tried],
-        ),
+        *feedback_parts("Automatic merges have failed, because:", [attempt.reason for attempt in work.tried]),
         *(part for region in partial.regions for part in _region(partial, charset, region)),
     ]
 
@@ -305,8 +316,10 @@ def _region(partial: PartialMerge, charset: Charset, region: Region) -> list[str
 
 def _plan(context: Context, work: PlanWork) -> list[str]:
     return [
-        f"Roles: {', '.join(work.roles)}.",
-        fenced("The files of the job", "\n".join(work.files)),
+        "Plan that goal. A model does each task. It sees the task's `goal`, but not this one, and edits the "
+        "file `path` and those in `also`. It is also shown the files in `reads`.",
+        f"`role` chooses that model, and is one of: {', '.join(work.roles)}.",
+        fenced("The files that the goal is about", "\n".join(work.files)),
     ]
 
 

@@ -60,6 +60,19 @@ class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """Taken from the environment, and from the table `env` of the settings."""
 
 
+class Instructions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Where a program takes standing instructions, apart from its messages."""
+
+    arguments: tuple[str, ...] = ()
+    """Arguments with the instructions as {text}, a quoted string, or in the file {path}."""
+    option: str = ""
+    """The option that `arguments` set. If the user has set it too, `files` are used instead."""
+    settings: str = ""
+    """A file of the home and of the project in which the user can set that option."""
+    files: tuple[str, ...]
+    """Files of the home. The instructions are appended to the first that has content, or else the last."""
+
+
 class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """How a program is run as an agent. The texts have places to fill in: see `presets.toml`."""
 
@@ -89,6 +102,8 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     login: Login | None = None
     """None: it needs a key."""
     personal: Personal | None = None
+    instructions: Instructions | None = None
+    """None: it gets them in its first message."""
     has_managed_settings: bool = False
     """The program follows the rules that an administrator has set for Claude Code."""
     has_own_arguments: bool = False
@@ -127,7 +142,8 @@ class Start(msgspec.Struct, frozen=True, kw_only=True):
     """The first input of the program."""
 
 
-def start_of(preset: Preset, places: PresetValues) -> Start:
+def start_of(preset: Preset, places: PresetValues, instructions: Sequence[str] = ()) -> Start:
+    """Fill in a preset. `instructions` are the arguments that pass the standing instructions."""
     values = {name: getattr(places, name) for name in places.__struct_fields__}
     groups = {
         "{resume}": preset.resume if places.session else (),
@@ -140,10 +156,13 @@ def start_of(preset: Preset, places: PresetValues) -> Start:
         for name, value in preset.environment.items()
         if places.url or not ("{url}" in value or "{key}" in value)
     }
-    arguments = [expanded for argument in preset.argv for expanded in groups.get(argument, (argument,))]
+    arguments: list[str] = []
+    for argument in preset.argv:
+        words = (_filled(word, values) for word in groups.get(argument, (argument,)))
+        arguments += instructions if argument == "{instructions}" else words
     in_argv = any("{message}" in argument for argument in preset.argv)
     return Start(
-        argv=(preset.program, *(_filled(argument, values) for argument in arguments)),
+        argv=(preset.program, *arguments),
         environment={name: _filled(value, values) for name, value in environment.items()},
         files={path: _filled(content, values) for path, content in preset.files.items()},
         stdin=b"" if in_argv else encode_message(preset, places.message),

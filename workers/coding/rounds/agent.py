@@ -18,7 +18,7 @@ from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
 from codeconvoy.workers.coding.rounds.editing import edit
 from codeconvoy.workers.coding.rounds.reviewing import add_tests, review
 from codeconvoy.workers.coding.turns.activities import Activity
-from codeconvoy.workers.coding.wording.plan_format import parse_plan, plan_instructions
+from codeconvoy.workers.coding.wording.plan_format import parse_plan, plan_message
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.tasks.agents.executor import TaskAgent
 from codeconvoy.workers.tasks.agents.proposals import proposal_of
@@ -85,9 +85,8 @@ async def _plan(work: PlanWork, runs: AgentRuns) -> Proposed:
     """Run the agent until it has written a valid plan. Its edits of the checkout are discarded."""
     tools, task = runs.tools, runs.task
     answer = AnswerFile("plan", partial(parse_plan, roles=work.roles))
-    parts = (tools.instructions, task.goal, plan_instructions(answer.path, work.roles))
     async with runs.open() as run:
-        tasks = await answer.ask(run, "\n\n".join(filter(None, parts)))
+        tasks = await answer.ask(run, plan_message(task, work.roles, run.briefing, answer.path))
         plan = Plan(tasks, run.usage)
         return proposal_of(task, plan, Planned(tasks=tasks), tools.agent_id, run.checkout.snapshot)
 

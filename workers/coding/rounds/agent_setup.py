@@ -17,11 +17,14 @@ from codeconvoy.workers.coding.programs.managed_settings import install_managed_
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
+from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
+from codeconvoy.workers.coding.wording.first_message import Briefing, Network
+from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
@@ -30,6 +33,7 @@ from codeconvoy.workers.isolation.prepared.prepared import Prepared
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS, Limits
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
@@ -160,6 +164,8 @@ class AgentRuns:
                 url=url,
                 variables={**variables, **personal, **(subscription.variables if subscription else {})},
                 conflicts=conflicts,
+                instructions=tools.instructions,
+                briefing=await self._briefing(tree, sandbox),
                 is_repeated=begun.is_again,
                 inbox=self._inbox(),
                 record=await self._start_transcript(stack),
@@ -171,6 +177,21 @@ class AgentRuns:
             except AgentError as error:
                 error.usage = run.usage
                 raise
+
+    async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox) -> Briefing:
+        tools, task = self.tools, self.task
+        network = Network.REGISTRIES if sandbox.policy.agent_downloads else Network.NONE
+        if tools.program.has_internet or not sandbox.is_isolated:
+            network = Network.INTERNET
+        folder = f"{task.directory}/" if task.directory else ""
+        files = ProjectFiles(
+            {path.removeprefix(folder) for path in tree.files if path.startswith(folder)},
+            lambda path: tree.contents.read(tree.files[folder + path].blob),
+        )
+        view = await tools.workspaces.view(task.workspace)
+        jobs = await read_jobs(tools.jobs, tools.activities, task) if tools.jobs else []
+        briefing = briefing_of(task, view.base if view else None, jobs, files, network)
+        return await tools.activities.first_briefing(task, briefing)
 
     def _inbox(self) -> Inbox:
         jobs, task = self.tools.jobs, self.task

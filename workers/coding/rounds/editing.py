@@ -44,7 +44,7 @@ from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.coding.wording.first_message import QUESTIONS, first_message
+from codeconvoy.workers.coding.wording.first_message import first_message, paragraphs, standing_rules
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
@@ -161,9 +161,8 @@ class EditRound:
         Raises:
             AgentError: the agent could not do the task.
         """
-        description = first_message(self.task, self._work, self.tools.instructions)
-        if self._may_ask:
-            description += f"\n{QUESTIONS}"
+        self.run.instructions = paragraphs(self.tools.instructions, standing_rules(self._may_ask))
+        description = first_message(self.task, self._work, self.run.briefing)
         if draft is None:
             landed = await self._landed_since(self.others.began)
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task), landed)))

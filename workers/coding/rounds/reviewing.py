@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
-from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
 from codeconvoy.workers.agents.contract import Vote, WholeChange
@@ -55,7 +54,7 @@ async def review(work: ReviewWork, held: HeldChange | None, runs: AgentRuns) -> 
             _write_to_home(run, review_messages.DISCUSSION_FILE, discussion_parts(work)[1])
         if work.ballots:
             _write_to_home(run, review_messages.VOTES_FILE, "\n\n".join(map(str, work.ballots)))
-        description = review_messages.review_message(task, work, tools.instructions, change, VOTE.path)
+        description = review_messages.review_message(task, work, run.briefing, change, VOTE.path)
         vote = await VOTE.ask(run, description, partial(_judge_vote, run, await run.checkout.collect()))
         snapshot = run.checkout.snapshot
         reads = {task.path: snapshot} if task.path else {}
@@ -72,10 +71,8 @@ async def _judge_vote(run: AgentRun, initial: Collected, vote: Vote) -> Objectio
 
 async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Proposed:
     tools, task = runs.tools, runs.task
-    view = await tools.workspaces.view(task.workspace)
     async with _open_held(runs, held) as (run, change):
-        check = shell_line(view.base.check) if view else ""
-        description = review_messages.tester_message(task, tools.instructions, change, work.writes, check)
+        description = review_messages.tester_message(task, run.briefing, change, work.writes)
         hooks = runs.hooks(partial(matches, work.writes))
         judge = partial(_judge_tests, run, hooks, await run.checkout.collect(), work.writes)
         tests: Sequence[FileChange] = await run.complete(description, judge)

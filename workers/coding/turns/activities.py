@@ -1,4 +1,4 @@
-"""Stores in Redis what coding agents are doing, and on which snapshot each has begun."""
+"""Stores in Redis what coding agents are doing, and with what each has begun."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -11,6 +11,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.coding.wording.first_message import Briefing
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 
 KEEP_SECONDS = 60
@@ -90,6 +91,29 @@ class RedisActivities:
             return Begun(int(await self._redis.get(key) or newest), is_again=True)
         except (RedisError, OSError):
             return Begun(newest)
+
+    async def first_briefing(self, task: Task, briefing: Briefing) -> Briefing:
+        """Return the briefing with which a round was first started, so that its recorded replies match."""
+        key, encoded = f"{self._prefix}:briefing:{task.task_id}:{task.round}", msgspec.json.encode(briefing)
+        with suppress(RedisError, OSError):
+            if not await self._redis.set(key, encoded, nx=True, ex=KEEP_BEGUN_SECONDS):
+                return decoding.from_json(await self._redis.get(key) or encoded, type=Briefing)
+        return briefing
+
+    async def join_workspace(self, task: Task) -> set[str]:
+        """Note that a task's job has agents on its workspace, and return the ids of all such jobs."""
+        with suppress(RedisError, OSError):
+            key, commands = self._jobs_key(task.workspace), self._redis.pipeline()
+            commands.sadd(key, task.job_id).expire(key, KEEP_BEGUN_SECONDS).smembers(key)
+            return {job_id.decode() for job_id in (await commands.execute())[-1]}
+        return set()
+
+    async def leave_workspace(self, workspace: str, job_id: str) -> None:
+        with suppress(RedisError, OSError):
+            await self._redis.srem(self._jobs_key(workspace), job_id)
+
+    def _jobs_key(self, workspace: str) -> str:
+        return f"{self._prefix}:agent-jobs:{workspace}"
 
     def _key(self, task_id: str) -> str:
         return f"{self._prefix}:activity:{task_id}"

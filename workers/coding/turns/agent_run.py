@@ -1,6 +1,7 @@
 """Runs a coding agent in its sandbox, turn by turn, until the caller accepts its work."""
 
 import asyncio
+import re
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -16,6 +17,7 @@ from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.proposals import AgentSession, Carried
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import patch_hint
+from codeconvoy.workers.coding.programs.instructions import install_instructions
 from codeconvoy.workers.coding.programs.presets import Preset, PresetValues, start_of
 from codeconvoy.workers.coding.programs.printed_events import Progress, stored_cost
 from codeconvoy.workers.coding.programs.program import AgentProgram
@@ -26,6 +28,7 @@ from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.reported_cost import ReportedCost
 from codeconvoy.workers.coding.turns.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs
 from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
@@ -41,6 +44,7 @@ MAX_SESSION_BYTES = 32_000_000
 SESSION_TAIL_BYTES = 1_000_000
 """The end of a session file that is searched for a loop."""
 PLACEHOLDER_KEY = "convoy"
+_SLASH_COMMAND = re.compile(r"/[\w:.-]+(?:\s|$)")
 
 T = TypeVar("T")
 Update = Callable[[Collected], Awaitable[str]]
@@ -80,6 +84,9 @@ class AgentRun:
     """Extra environment variables for the agent."""
     conflicts: Mapping[str, str] = field(default_factory=dict)
     """Files of the checkout that have conflicts at the start, with the reason."""
+    instructions: str = ""
+    """The standing instructions: the role's prompt, and the rules of the work."""
+    briefing: Briefing = field(default_factory=Briefing)
     is_repeated: bool = False
     """Another worker started this round and did not finish it."""
     has_started: bool = False
@@ -235,7 +242,15 @@ class AgentRun:
         if not can_resume:
             self.inbox.taken = 0
         message = "\n\n".join(filter(None, (message, self.refusals.take(), self.inbox.take())))
-        self.record(EntryKind.PROMPT, message)
+        whole = f"{paragraphs(description, self.instructions)}{message.removeprefix(description)}"
+        self.record(EntryKind.PROMPT, message if can_resume else whole)
+        instructions, goal = self.instructions, self.task.goal
+        if program.preset.instructions is None:
+            message = message if can_resume else whole
+        elif _SLASH_COMMAND.match(goal) and description.startswith(goal):
+            # All text after a command would become its arguments.
+            rest = (description if can_resume else message).removeprefix(goal).strip()
+            instructions, message = paragraphs(instructions, rest), message if can_resume else goal
         self.calls.recent_requests.clear()
         start = start_of(
             program.preset,
@@ -246,6 +261,7 @@ class AgentRun:
                 session=self.session_id if can_resume else "",
                 message=message.replace("\0", ""),  # a check may print it, and no argument can hold it
             ),
+            install_instructions(program.preset, instructions, self.sandbox, self.task.directory),
         )
         with Directory(self.sandbox.home) as home:
             for path, content in start.files.items():

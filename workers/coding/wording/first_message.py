@@ -1,4 +1,9 @@
-"""The first message to a coding agent that edits files."""
+"""What a coding agent gets at its start: the standing rules, its task, and facts about the project."""
+
+from collections.abc import Iterable
+from enum import StrEnum
+
+import msgspec
 
 from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.tasks import EditWork, Task
@@ -6,32 +11,142 @@ from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
 from codeconvoy.workers.coding.wording.messages import ANSWER, NOTHING_TO_DO, QUESTION, listed, scope_of
 from codeconvoy.workers.isolation.services.ready_made import variables_of
 
+MAX_OTHER_GOALS = 10
+OTHER_GOALS = "Other agents have these tasks, so leave that work to them:"
+
+RULES = (
+    "Edit the files in place. Change nothing that the task doesn't need, and leave no files that don't "
+    "belong to the project.",
+    "Your edits become one commit; if you commit them, it gets your message. Files that git ignores are left "
+    "out, unless you add them with `git add --force`.",
+    f"{KEEP_TESTS} If the task itself needs such an edit, end with a line that begins with '{REASON}:'.",
+    f"If the task asks a question or asks for a report, begin your final message with '{ANSWER}:'. The "
+    "user gets that whole message, and so do the tasks that build on yours.",
+    f"If the task needs no change, end with a line that says {NOTHING_TO_DO}, and why.",
+)
 QUESTIONS = (
     "If you can't go on without a decision that only the user can make, begin your final message with "
     f"'{QUESTION}:'. Your edits are kept, and you continue with the answer. Decide all else yourself."
 )
 
 
-def first_message(task: Task, work: EditWork, instructions: str) -> str:
-    parts = [instructions, task.goal, *map(str, task.answers), scope_of(task, work), protection_notice(task)]
-    parts += [services_message(task), campaign_notice(task)]
-    if task.directory:
-        parts.append(
-            f"You start in the folder {task.directory} of the repository, where the task was given. "
-            "Lists of files in these messages name them from the top of the repository."
-        )
-    parts.append(
-        "You work in a copy of the project. Others work on it at the same time, and your edits are merged "
-        "with theirs when you have ended. So edit the files in place, change nothing that the task doesn't "
-        "need, and leave no files that don't belong to the project. Files that git ignores are not taken, "
-        "unless you add them with `git add --force`. Your edits become one commit; if you commit them, it "
-        "gets your message.\n"
-        f"{KEEP_TESTS} If the task itself needs such an edit, end with a line that begins with '{REASON}:'.\n"
-        f"If the task asks a question or asks for a report, begin your final message with '{ANSWER}:'. The "
-        "user gets that whole message, and so do the tasks that build on yours.\n"
-        f"If the task needs no change, end with a line that says {NOTHING_TO_DO}, and why."
+class Network(StrEnum):
+    """What an agent can reach."""
+
+    INTERNET = "internet"
+    REGISTRIES = "registries"
+    NONE = "none"
+
+
+class Briefing(msgspec.Struct, frozen=True, kw_only=True):
+    """Facts for an agent that its task does not carry."""
+
+    checks: dict[str, str] = {}
+    """The commands of the check by name, which is empty if there is only one."""
+    check_seconds: float = 0.0
+    """The measured time of the slowest command; 0: unknown."""
+    some_tests: tuple[str, ...] = ()
+    """Commands that run only some tests, with placeholders in capitals."""
+    network: Network = Network.INTERNET
+    other_goals: tuple[str, ...] = ()
+    """The titles of the other goals in progress."""
+    more_goals: int = 0
+    """The number of those that `other_goals` leaves out."""
+
+
+def standing_rules(may_ask: bool) -> str:
+    """Return the rules for an agent that edits. They hold for a whole conversation."""
+    introduction = (
+        "You work unattended, in your own copy of the project's repository. Other agents may work on the "
+        "project at the same time. When you end your turn, your edits are merged with theirs for you, so "
+        "there is nothing to pull or push."
     )
-    return "\n\n".join(filter(None, parts))
+    return f"{introduction}\n{_bullets((*RULES, QUESTIONS) if may_ask else RULES)}"
+
+
+def first_message(task: Task, work: EditWork, briefing: Briefing) -> str:
+    """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
+    more = [f"and {briefing.more_goals} more"] if briefing.more_goals else []
+    others = f"{OTHER_GOALS}\n{_bullets((*briefing.other_goals, *more))}" if briefing.other_goals else ""
+    check_notice = (
+        "When you end your turn, the check runs on a clean copy with your edits, without a network. If your "
+        "edits make it fail, you get its output and can correct them."
+    )
+    return paragraphs(
+        task.goal,
+        *map(str, task.answers),
+        scope_of(task, work),
+        protection_notice(task),
+        campaign_notice(task),
+        project_notes(task, briefing, check_notice),
+        others,
+    )
+
+
+def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str:
+    """Describe how to run the project's tests, and what is installed. `check_notice` follows a check."""
+    notes = [
+        _directory_note(task.directory),
+        _check_note(briefing),
+        *(f"To run only some tests: {_code(command)}" for command in briefing.some_tests),
+        check_notice if briefing.checks else "",
+        _installation_note(task.prepare),
+        _services_note(task),
+        _NETWORK_NOTES.get(briefing.network, ""),
+    ]
+    return f"About your copy of the project:\n{_bullets(filter(None, notes))}"
+
+
+_NETWORK_NOTES = {
+    Network.REGISTRIES: "You can download from package registries, but reach nothing else on the internet.",
+    Network.NONE: "You have no internet access, so you can't download packages.",
+}
+
+
+def _directory_note(directory: str) -> str:
+    if not directory:
+        return ""
+    return (
+        f"You start in the folder {directory} of the repository, and the commands below run there. Lists of "
+        "files in these messages name them from the top of the repository."
+    )
+
+
+def _check_note(briefing: Briefing) -> str:
+    checks, seconds = briefing.checks, briefing.check_seconds
+    if not checks:
+        return "No command is set up to test the project."
+    if len(checks) == 1:
+        (command,) = checks.values()
+        return f"The project's check{f' takes {_duration(seconds)}' if seconds else ''}: {_code(command)}"
+    time = f", of which the slowest takes {_duration(seconds)}" if seconds else ""
+    commands = "".join(f"\n  {name}: {_code(command)}" for name, command in checks.items())
+    return f"The project's check has these commands{time}:{commands}"
+
+
+def _duration(seconds: float) -> str:
+    """Round coarsely: recorded replies are only found for the same message."""
+    if seconds < 5:
+        return "a few seconds"
+    return (
+        f"about {round(seconds / 60)} minutes" if seconds >= 90 else f"about {round(seconds, -1) or 5:.0f} s"
+    )
+
+
+def _installation_note(prepare: str) -> str:
+    if not prepare:
+        return "Nothing was installed for the project: you have only the machine's own tools."
+    return f"The dependencies are installed. This has already run in your starting folder: {_code(prepare)}"
+
+
+def _services_note(task: Task) -> str:
+    if not task.services:
+        return ""
+    names = ", ".join(variables_of(task.services))
+    return (
+        f"These services already run on localhost, for you alone: {', '.join(task.services)}. "
+        f"The check gets fresh ones. {f'Your environment has: {names}.' if names else ''}"
+    ).strip()
 
 
 def protection_notice(task: Task) -> str:
@@ -42,21 +157,24 @@ def protection_notice(task: Task) -> str:
 def campaign_notice(task: Task) -> str:
     if (quota := task.terms.quota) is None:
         return ""
-    consequence = "never lands" if quota.forbids_silencing else "is sent back, and reported to the user"
+    consequence = "is refused" if quota.forbids_silencing else "is sent back, and reported to the user"
     owed = "it fixes at least one of yours, and " if quota.claims else ""
     return (
         "Other agents fix the other problems, so leave those alone. Line numbers may have moved. Your change "
-        f"lands only if {owed}the total does not rise. Correct the code: a "
+        f"is accepted only if {owed}the total does not rise. Correct the code: a "
         "change that adds comments which suppress problems, edits the tool's settings or deletes files "
         f"{consequence}."
     )
 
 
-def services_message(task: Task) -> str:
-    if not task.services:
-        return ""
-    names = ", ".join(variables_of(task.services))
-    return (
-        f"These services already run on localhost, for you alone: {', '.join(task.services)}. "
-        f"The check gets fresh ones. {f'Your environment has: {names}.' if names else ''}"
-    ).strip()
+def paragraphs(*texts: str) -> str:
+    return "\n\n".join(filter(None, texts))
+
+
+def _bullets(items: Iterable[str]) -> str:
+    return "\n".join(f"- {item}" for item in items)
+
+
+def _code(command: str) -> str:
+    command = command.strip()
+    return f"\n```sh\n{command}\n```" if "\n" in command or "`" in command else f"`{command}`"

@@ -9,15 +9,18 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs
 from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs, project_notes
+from codeconvoy.workers.coding.wording.messages import listed
 
 MAX_PLANNED_TASKS = 200
 MAX_PLAN_BYTES = 250_000
 """Half the limit of a job file, which must hold the plan."""
 
-_INSTRUCTIONS = """\
-Do not carry out this goal. Plan it: read the project, and split the goal into tasks for other coding \
-agents. Your own edits of the project are discarded.
-
+_REQUEST = """\
+Plan the goal below, and do not carry it out: read the project, and split the goal into tasks for other \
+coding agents. Your own edits of the project are discarded."""
+_FORMAT = """\
 Write the plan as JSON to {path}, in this form:
 
 {{"tasks": [
@@ -26,15 +29,16 @@ Write the plan as JSON to {path}, in this form:
 ]}}
 
 - `id` is a short, unique name without spaces.
-- `goal` is all that the task's agent will be told. Begin with a line that could be a commit subject. Then \
-name the files, the interfaces that other tasks rely on, and how to tell that the task is done.
-- `needs` lists the tasks whose changes must have landed before this one starts. All other tasks run at the \
-same time, so list only real dependencies, and don't let such tasks edit the same lines.
-- `role` is optional, and one of: {roles}.
-- `writes` is optional: globs of the only files that the task may edit.
+- `goal` is the task. Its agent sees neither the overall goal nor this plan, but gets the same notes about \
+the project as you. Begin with a line that could be a commit subject. Then name the files, the interfaces \
+that other tasks rely on, and how to tell that the task is done.
+- `needs` lists the tasks whose changes must be merged before this one starts. All other tasks run at the \
+same time, each in its own copy, so list only real dependencies. Such tasks may edit the same file, but \
+should not edit the same lines.
+- `writes` is optional: globs of the only files that the task may edit.{roles}
 
-Each task becomes one commit, and must leave the project's tests passing. Every task costs money, so use \
-few: one is enough for a small goal, and the limit is {limit}."""
+Each task becomes one commit, and must leave the project's tests passing, so put a change and its tests into \
+one task. Every task costs money, so use few: one is enough for a small goal, and the limit is {limit}."""
 
 
 class _PlannedTask(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -49,8 +53,16 @@ class _Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     tasks: tuple[_PlannedTask, ...]
 
 
-def plan_instructions(path: str, roles: Sequence[str]) -> str:
-    return _INSTRUCTIONS.format(path=path, roles=", ".join(roles), limit=MAX_PLANNED_TASKS)
+def plan_message(task: Task, roles: Sequence[str], briefing: Briefing, path: str) -> str:
+    choice = f"\n- `role` is optional, and chooses the task's agent: {', '.join(roles)}." if roles[1:] else ""
+    protected = task.terms.protect
+    return paragraphs(
+        _REQUEST,
+        f"The goal:\n{task.goal}",
+        f"No task may create, change or delete files that match {listed(protected)}." if protected else "",
+        project_notes(task, briefing),
+        _FORMAT.format(path=path, roles=choice, limit=MAX_PLANNED_TASKS),
+    )
 
 
 def parse_plan(content: bytes, roles: Sequence[str]) -> tuple[TaskSpec, ...]:

@@ -6,12 +6,20 @@ from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.workers.agents.contract import WholeChange
 from codeconvoy.workers.agents.prompt_parts import (
     DATA_NOTICE,
+    NUMBERED,
     arbitration_parts,
     discussion_parts,
     fenced,
+    numbered_diff,
+    reviewer_focus,
     weakening_parts,
 )
-from codeconvoy.workers.coding.wording.first_message import protection_notice, services_message
+from codeconvoy.workers.coding.wording.first_message import (
+    Briefing,
+    paragraphs,
+    project_notes,
+    protection_notice,
+)
 from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed
 
 DIFF_FILE, VOTES_FILE = "convoy-change.diff", "convoy-reviews.txt"
@@ -22,54 +30,50 @@ MAX_INLINE_BYTES = 24_000
 
 
 def review_message(
-    task: Task, work: ReviewWork, instructions: str, change: WholeChange, vote_path: str
+    task: Task, work: ReviewWork, briefing: Briefing, change: WholeChange, vote_path: str
 ) -> str:
     parts = [
-        instructions,
-        f"Review a change that another agent has made. Your role is {task.role}. Look above all for: "
-        f"{work.lens}. Reject the change only for faults that should stop a merge, not for matters of taste.",
-        *_change_parts(task, change),
+        "Review a change that another agent has made, and vote on whether it is merged. Reject it only if it "
+        "does not do what its author was asked, or for a fault that should stop a merge, not for matters of "
+        f"taste. {reviewer_focus(task, work)}",
+        *_change_parts(task, fenced(f"The diff. {NUMBERED}", numbered_diff(change.diff))),
         *weakening_parts(change.weakened),
     ]
     if work.earlier_votes:
         request, votes = discussion_parts(work)
-        parts += [request, f"The earlier votes and the reply are in ~/{DISCUSSION_FILE}.", _if_short(votes)]
+        parts += [request, _if_short(votes) or f"The earlier votes and the reply are in ~/{DISCUSSION_FILE}."]
     if work.ballots:
         request, votes = arbitration_parts(work.ballots)
-        parts += [request, f"The votes are in ~/{VOTES_FILE}.", _if_short(votes)]
-    parts.append(
+        parts += [request, _if_short(votes) or f"The votes are in ~/{VOTES_FILE}."]
+    return paragraphs(
+        *parts,
+        project_notes(task, briefing),
         "Read any file and run any test, but leave the project's files as they are: an approval does not "
         f"count if you have edited one. As your last step, write your vote to {vote_path}:\n"
-        '{"approved": true or false, "comments": ["file and line, the fault, what to do"]}\n'
-        "Only that file counts. If you reject the change, its author gets your comments."
+        '{"approved": true or false, "comments": ["path:line: the fault, and what to do"]}\n'
+        "Only that file counts. If you reject the change, its author gets your comments and can correct it.",
     )
-    return "\n\n".join(filter(None, parts))
 
 
-def tester_message(
-    task: Task, instructions: str, change: WholeChange, writes: Sequence[str], check: str
-) -> str:
-    parts = (
-        instructions,
+def tester_message(task: Task, briefing: Briefing, change: WholeChange, writes: Sequence[str]) -> str:
+    return paragraphs(
         "Write tests for a change that another agent has made. Test what the author was asked for, in the "
-        "style and with the framework of the project's tests. If a test finds a fault, keep the test and "
-        "leave the fault: the author will correct it.",
-        *_change_parts(task, change),
-        f"This command must run your tests: {check}" if check else "",
+        "style and with the framework of the project's tests, and import the code as they do. If a test "
+        "finds a fault, keep the test and leave the fault: the author will correct it.",
+        *_change_parts(task, fenced("The diff", change.diff)),
+        project_notes(task, briefing, "The check must find and run your tests."),
         protection_notice(task),
         f"Add or edit only files that match {listed(writes)}. If the change needs no further test, end with "
         f"a line that says {NOTHING_TO_DO}, and why.",
     )
-    return "\n\n".join(filter(None, parts))
 
 
-def _change_parts(task: Task, change: WholeChange) -> Sequence[str]:
+def _change_parts(task: Task, diff: str) -> Sequence[str]:
     return (
         DATA_NOTICE,
         fenced("The author's task", task.goal),
         f"Your copy of the project contains the change. Its whole diff is in ~/{DIFF_FILE}.",
-        _if_short(fenced("The diff", change.diff)),
-        services_message(task),
+        _if_short(diff),
     )
 
 

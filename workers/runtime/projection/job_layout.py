@@ -67,6 +67,14 @@ def ledger_in(raw: bytes | None) -> Ledger:
     return decoding.from_msgpack(raw, type=Ledger) if raw is not None else Ledger()
 
 
+def spec_field(job_id: str) -> str:
+    return _field(_PART, job_id, "spec")
+
+
+def spec_in(raw: bytes | None) -> JobSpec | None:
+    return decoding.from_msgpack(raw, type=JobSpec | None) if raw is not None else None
+
+
 def imported_field(job_id: str) -> str:
     return _field(_PART, job_id, "imported")
 

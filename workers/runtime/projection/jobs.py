@@ -7,6 +7,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.topics import partition_of
@@ -35,6 +36,11 @@ class StoredJobs(Jobs):
         states = [await self.job(job_states.key_of(name)) for name in names]
         there = [job for job in states if job is not None]
         return sorted(there, key=lambda job: (job.submitted_at, job.job_id), reverse=True)
+
+    @override
+    async def spec(self, job_id: str) -> JobSpec | None:
+        (raw,) = await self._reading(job_id)([job_states.spec_field(job_id)])
+        return job_states.spec_in(raw)
 
     @override
     async def imported(self, job_id: str) -> Imported | None:

@@ -15,6 +15,7 @@ from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import Stamp
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import IN_GIT, UNKNOWN_START, ProposalRecord, StoredResult
 from codeconvoy.schemas.results import Imported, Published
@@ -199,6 +200,10 @@ class Jobs(Protocol):
 
     async def jobs(self) -> Sequence[JobState]:
         """Return all jobs, the latest first."""
+        ...
+
+    async def spec(self, job_id: str) -> JobSpec | None:
+        """Return a job's settings without reading its tasks, or None if the job is not known yet."""
         ...
 
     async def imported(self, job_id: str) -> Imported | None:

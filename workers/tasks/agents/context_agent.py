@@ -13,7 +13,9 @@ from functools import partial
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.schemas.job.test_paths import fill_test_command
 from codeconvoy.schemas.job_spec import OnMove
+from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Planned, Result, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PlanWork, ReviewWork, Task, TestWork
@@ -94,13 +96,16 @@ class ContextAgent(TaskAgent):
 
     @override
     async def add_tests(self, task: Task, work: AddTestsWork, held: HeldChange) -> Proposed:
-        context = await self.contexts.read_for_tester(task, work, held)
+        context = await self._for_tester(await self.contexts.read_for_tester(task, work, held))
         tests = expect(Edits, await self.agent.work(context), context.task)
         return held.with_tests(tuple(edits_in(context, tests)), tests.usage)
 
     @override
     async def write_test_file(self, task: Task, work: TestWork) -> Proposed | None:
-        if (call := await self._call(task, partial(self._read, task, (work.test_path,), work.since))) is None:
+        async def read() -> Context:
+            return await self._for_tester(await self._read(task, (work.test_path,), work.since))
+
+        if (call := await self._call(task, read)) is None:
             return None
         expect(Edits, call.answer, task)
         return await self._with_rework(task, self._propose(call, Worked(is_test=True)))
@@ -110,6 +115,16 @@ class ContextAgent(TaskAgent):
         if (call := await self._call(task, partial(self.contexts.read, task, ()))) is None:
             return None
         return self._propose(call, Planned(tasks=expect(Plan, call.answer, task).tasks))
+
+    async def _for_tester(self, context: Context) -> Context:
+        """Add how the tests are run: by the check for a held change, and otherwise by `test_command`."""
+        task, command = context.task, ""
+        if self.jobs is not None and (spec := await self.jobs.spec(task.job_id)):
+            is_held = context.change is not None
+            command = (
+                shell_line(spec.check) if is_held else fill_test_command(spec.test_command, task.subject)
+            )
+        return replace(context, test_command=command, import_root=await self.contexts.import_root(context))
 
     async def _read(self, task: Task, also: Sequence[str], since: int | None = None) -> Context:
         context = await self.contexts.read(task, (task.path, *also, *task.reads), since)

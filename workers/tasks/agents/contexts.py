@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
@@ -53,6 +54,22 @@ class ContextReader:
             others[path] = await self._as_of(task.workspace, path, snapshot)
         shown = replace(task, path=main.path, work=TestWork(since=snapshot, test_path=path))
         return Context(shown, main, base, tuple(others.values()), snapshot=snapshot, change=held.change)
+
+    async def import_root(self, context: Context) -> str | None:
+        """Return the folder from which a context's file is imported; None if it is no Python module."""
+        path = PurePosixPath(context.file.path)
+        if path.suffix != ".py":
+            return None
+        markers = [str(folder / "__init__.py") for folder in path.parents]
+        files = dict((await self.files.workspaces.entries(context.task.workspace, markers)).files)
+        files |= {file.path: file for file in (context.file, *context.others)}
+        # Without a marker, the folders are namespace packages, except for the usual `src`.
+        outermost = [marker for marker in markers[:-1] if marker in files and files[marker].entry][-1:]
+        root = PurePosixPath(outermost[0]).parent.parent.parts if outermost else path.parts[:-1][:1]
+        if not outermost and root != ("src",):
+            root = ()
+        is_importable = all(map(str.isidentifier, path.with_suffix("").parts[len(root) :]))
+        return "/".join(root) if is_importable else None
 
     async def _as_of(self, workspace: str, path: str, change: int) -> SeenFile:
         (filled,) = await self.files.fill(workspace, [await self.files.version(workspace, path, change)])

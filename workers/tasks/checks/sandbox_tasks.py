@@ -6,7 +6,6 @@ the change, since only a difference between the two runs is the change's fault.
 
 import asyncio
 import posixpath
-import shlex
 import tempfile
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
@@ -15,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError, UnreadableFinder
+from codeconvoy.schemas.job.test_paths import fill_test_command
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Checked, Result, Tested
 from codeconvoy.schemas.tasks import CheckWork, FindWork, RunWork, Task, TrialWork
@@ -87,7 +87,7 @@ class SandboxTasks:
         test = seen.files[task.path].content
         if test is None:
             raise AgentError(f"{task.path} no longer exists", retryable=True)
-        command = work.command.replace("{python}", "python3").replace("{path}", shlex.quote(task.path))
+        command = fill_test_command(work.command, task.path)
         activate = 'PATH="$PWD/.venv/bin:$PATH"'
         if task.directory:  # `prepare` starts there, but the path of a test counts from the top
             top = posixpath.relpath("/", f"/{task.directory}")

@@ -1,0 +1,83 @@
+"""Gathers the facts about the project and the other agents that a coding agent gets at its start."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from codeconvoy.schemas.errors import TornState, Unavailable
+from codeconvoy.schemas.job.preflight import preflight_of
+from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.named_checks import check_commands
+from codeconvoy.schemas.roles import RoleKind
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.backoff import poll
+from codeconvoy.workers.coding.rounds.commit_message import commit_message, title_of
+from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.coding.wording.first_message import MAX_OTHER_GOALS, Briefing, Network
+from codeconvoy.workers.ecosystems.catalog import command_for_some_tests
+from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+
+DISPATCH_SECONDS = 2.0
+"""The wait for the projection of a task's job, which may lag behind the task."""
+PAUSES = (0.02, 0.2)
+
+
+async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list[JobState]:
+    """Return the jobs whose coding agents work on a task's workspace, its own first. An outage omits some."""
+
+    async def read_own() -> JobState | None:
+        job = await jobs.job(task.job_id)
+        return job if job is not None and task.task_id in job.tasks else None
+
+    running: list[JobState] = []
+    job_ids = await activities.join_workspace(task)
+    with suppress(Unavailable, TornState):
+        running += filter(None, [await poll(read_own, PAUSES, DISPATCH_SECONDS)])
+        for job_id in sorted(job_ids - {task.job_id}):
+            if (job := await jobs.job(job_id)) is None or job.ended:
+                await activities.leave_workspace(task.workspace, job_id)
+            else:
+                running.append(job)
+    return running
+
+
+def briefing_of(
+    task: Task, base: Base | None, jobs: Sequence[JobState], files: ProjectFiles, network: Network
+) -> Briefing:
+    checks = check_commands(base.check) if base and base.check else {}
+    selections = (command_for_some_tests(command, files) for command in checks.values())
+    goals = _other_goals(task, jobs)
+    return Briefing(
+        checks=checks,
+        check_seconds=next(filter(None, (_check_seconds(job, checks) for job in jobs)), 0.0),
+        some_tests=tuple(dict.fromkeys(filter(None, selections))),
+        network=network,
+        other_goals=tuple(title_of(commit_message(goal, ())) for goal in goals[:MAX_OTHER_GOALS]),
+        more_goals=len(goals[MAX_OTHER_GOALS:]),
+    )
+
+
+def _check_seconds(job: JobState, checks: dict[str, str]) -> float:
+    """Return the time of a preflight that has run these commands to their end; 0 if there is none."""
+    preflight = preflight_of(job)
+    if preflight is None or job.spec is None or check_commands(job.spec.check) != checks:
+        return 0.0
+    has_run = not (preflight.reason or preflight.is_red) or (
+        preflight.is_red and not preflight.checks_nothing
+    )
+    return preflight.seconds if has_run else 0.0
+
+
+def _other_goals(task: Task, jobs: Sequence[JobState]) -> list[str]:
+    """Return the goals of unfinished edits, the started ones first. A campaign's are all alike."""
+    states = [
+        state
+        for job in jobs
+        if not (job.job_id == task.job_id and task.terms.quota)
+        for state in sorted(job.tasks.values(), key=lambda state: state.number)
+        if state.status.is_open and kind_of(state.task.work).agent_kind is RoleKind.EDIT
+    ]
+    states.sort(key=lambda state: state.status is TaskStatus.WAITING)
+    return [goal for goal in dict.fromkeys(state.task.goal for state in states) if goal != task.goal]

@@ -22,6 +22,7 @@ from codeconvoy.schemas.commands import AnswerCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
+from codeconvoy.workers.coding.wording.first_message import OTHER_GOALS, RULES
 from codeconvoy.workers.coding.wording.messages import NUDGE
 from codeconvoy.workers.runtime.projection.protocol import Snapshot
 from tests.support.agents.coding_agents import installed_agents
@@ -455,7 +456,7 @@ def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -
     assert "With your changes this check fails" in told
     assert not limits, "one request was refused by the server's rate"
     ended = fleet.end(running).json()
-    calls = sum("costly" in str(one.messages) for one in server.asked[begun:])
+    calls = sum("costly" in prompts_in(one) for one in server.asked[begun:])
     assert (ended["status"], ended["spent"]["calls"]) == ("budget_exhausted", calls), ended
     assert ended["spent"]["usd"] == pytest.approx(calls * 0.45, abs=1e-4) and 0 < calls * 0.45 <= 1.5
 
@@ -543,6 +544,43 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     assert tree["run.sh"] == FILES["run.sh"], "of which only the mode has changed"
     told = [one for one in server.asked[begun:] if "Others have changed files" in str(one.messages)]
     assert {asked.api for asked in told} == {"messages", "responses"}
+
+
+def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(place: Place) -> None:
+    command = b"Arguments: <$ARGUMENTS>\nRUN touch broken\n"
+    repository(place.directory / "repo", FILES | {".claude/commands/break.md": command})
+
+    def model(asked: Asked) -> Said:
+        return perform(
+            asked, "RUN touch broken\n" + "RUN mv broken mended" * ("BROKEN!" in prompts_in(asked))
+        )
+
+    place.server.model, begun = model, len(place.server.asked)
+    tasks = {"role": "claude-code", "goal": "/break it"}, {"role": "codex", "goal": "Break it too"}
+    place.run(*tasks, check="! test -e broken || ! echo BROKEN'!'")
+    last = {asked.api: asked for asked in place.server.asked[begun:] if "BROKEN!" in prompts_in(asked)}
+    claude, codex = last["messages"], last["responses"]
+    developer = str([item for item in codex.body["input"] if item.get("role") == "developer"])
+    assert RULES[-1] in claude.system and RULES[-1] in developer
+    assert RULES[-1] not in prompts_in(claude) + prompts_in(codex)
+    assert "Arguments: <it>" in prompts_in(claude)
+    assert "check takes a few seconds" in claude.system and "- Break it too" in claude.system
+    assert "check takes a few seconds" in prompts_in(codex) and "- /break it" in str(codex.body)
+
+
+def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place: Place) -> None:
+    waiting = {"role": "sed", "goal": "Wait for ever\nRUN while echo .; do sleep 1; done"}
+    job_id = place.fleet.submit(place.job(waiting))
+
+    def has_begun() -> bool:
+        job = place.fleet.ask(lambda parts: parts.jobs().job(job_id))
+        tasks = [state.task for state in job.tasks.values() if state.task.role == "sed"] if job else []
+        return any(activity(place.fleet, task.task_id).step for task in tasks)
+
+    until(has_begun, "the first job's agent runs")
+    told = place.run(sed("cp ~/told told"))["told"].decode()
+    place.fleet.convoy("cancel", job_id).good()
+    assert f"{OTHER_GOALS}\n- Wait for ever\n" in told and RULES[-1] in told
 
 
 def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: Place) -> None:

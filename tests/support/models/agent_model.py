@@ -18,6 +18,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from codeconvoy.workers.coding.wording.first_message import OTHER_GOALS
 from tests.support.models.llm_server import Asked
 from tests.support.models.llm_shapes import Said, ToolCall
 from tests.support.waits import WAIT_SECONDS
@@ -31,6 +32,7 @@ _STEP = re.compile(
     r"|marked as git does: (?P<conflicts>.+?)\. Resolve",
     re.MULTILINE,
 )
+_OTHER_GOALS = re.compile(rf"{re.escape(OTHER_GOALS)}(?:\n- .*)+")
 _LAST = re.compile(r"^(?:SAY (.+)|REFUSE)$", re.MULTILINE)
 _READ = {"Read", "read", "read_file", "view"}
 _EDIT = {"Edit", "edit", "replace"}
@@ -54,8 +56,8 @@ def editor(asked: Asked) -> Said:
 
 
 def prompts_in(asked: Asked) -> str:
-    """Return all messages to the agent."""
-    return "\n".join(_prompts(asked))
+    """Return all messages to the agent, without the goals of other agents, which are scripts too."""
+    return _OTHER_GOALS.sub("", "\n".join(_prompts(asked)))
 
 
 def perform(asked: Asked, wanted: str) -> Said:

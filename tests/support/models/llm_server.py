@@ -24,7 +24,7 @@ from tests.support.models.llm_shapes import Said, encoded, error_event, events, 
 _PATHS = {"/v1/responses": "responses", "/v1/chat/completions": "chat", "/v1/messages": "messages"}
 _GEMINI = re.compile(r"/v1beta/models/[\w.-]+:(generateContent|streamGenerateContent|countTokens)")
 _FILE = re.compile(
-    r"^(?:The|Another) file[^\n]*: (?P<path>[^\n]+)\n"
+    r"^(?:The|Another) file(?:(?P<numbered> [^\n]*line numbers)|[^\n]*): (?P<path>[^\n]+)\n"
     r"<data (?P<mark>\w+)>\n(?P<text>.*?)\n?</data (?P=mark)>",
     re.DOTALL | re.MULTILINE,
 )
@@ -49,8 +49,11 @@ class Asked:
 
     @cached_property
     def files(self) -> dict[str, str]:
-        """The files that the prompt shows, in its order."""
-        return {found["path"]: found["text"] for found in _FILE.finditer(self.prompt)}
+        """The files that the prompt shows, in its order, without line numbers."""
+        return {
+            shown["path"]: re.sub(r"(?m)^ *\d+ ", "", shown["text"]) if shown["numbered"] else shown["text"]
+            for shown in _FILE.finditer(self.prompt)
+        }
 
     @property
     def path(self) -> str:

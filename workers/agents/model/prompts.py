@@ -319,7 +319,7 @@ def _plan(context: Context, work: PlanWork) -> list[str]:
         "Plan that goal. A model does each task. It sees the task's `goal`, but not this one, and edits the "
         "file `path` and those in `also`. It is also shown the files in `reads`.",
         f"`role` chooses that model, and is one of: {', '.join(work.roles)}.",
-        fenced("The files that the goal is about", "\n".join(work.files)),
+        fenced("Existing files to choose from. A task may also create one.", "\n".join(work.files)),
     ]
 
 

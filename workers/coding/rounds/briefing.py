@@ -64,9 +64,7 @@ def _check_seconds(job: JobState, checks: dict[str, str]) -> float:
     preflight = preflight_of(job)
     if preflight is None or job.spec is None or check_commands(job.spec.check) != checks:
         return 0.0
-    has_run = not (preflight.reason or preflight.is_red) or (
-        preflight.is_red and not preflight.checks_nothing
-    )
+    has_run = preflight.passed or (preflight.is_red and preflight.executed and not preflight.checks_nothing)
     return preflight.seconds if has_run else 0.0
 
 

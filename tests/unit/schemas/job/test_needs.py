@@ -13,7 +13,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.coding.wording.first_message import first_message
+from codeconvoy.workers.coding.wording.first_message import Briefing, first_message
 from tests.support.worlds.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
 
 
@@ -157,7 +157,7 @@ def test_a_task_gets_the_answers_of_its_needs_and_of_no_other_task():
     sent = world.queue[-1]
     assert [(one.task, one.text) for one in sent.answers] == [("cause", "Each row is written alone")]
     assert "'cause', whose agent has answered:\nEach row is written alone" in first_message(
-        sent, sent.work, ""
+        sent, sent.work, Briefing()
     )
 
 

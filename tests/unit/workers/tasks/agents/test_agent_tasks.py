@@ -287,3 +287,37 @@ def test_edits_over_the_limit_go_back_to_their_program_and_are_kept(tmp_path):
 
     asyncio.run(run())
     assert "over the limit of 8 MB: a (9,000,000 bytes). Leave out" in feedback[0]
+
+
+@pytest.mark.parametrize(
+    ("path", "packages", "root"),
+    [
+        ("lib/shop/parts/cart.py", ("lib/shop",), "lib"),
+        ("shop/cart.py", ("shop",), ""),
+        ("src/shop/cart.py", (), "src"),
+        ("my-tools/run.py", (), None),
+    ],
+)
+def test_a_tester_gets_its_command_and_the_folder_of_imports(tmp_path, path, packages, root):
+    shown = []
+
+    def tester(context):
+        shown.append(context)
+        return Edits(())
+
+    async def run():
+        files = {path: b"x = 1\n"} | {f"{package}/__init__.py": b"" for package in packages}
+        spec = JobSpec(
+            repository=str(repository(tmp_path / "repo", files)),
+            goal="Go",
+            files=(path,),
+            pipeline=Pipeline(generate=("generator",), review=(), test=("tester",)),
+            test_command="{python} -m pytest {path}",
+        )
+        agents = {"generator": lambda _: Edits((FileEdit(path, b"x = 2\n"),)), "tester": tester}
+        async with MemoryFleet(agents, tmp_path / "cache").running() as fleet:
+            await fleet.do("j", spec)
+
+    asyncio.run(run())
+    assert shown[0].import_root == root
+    assert shown[0].test_command == f"python3 -m pytest {shown[0].task.subject}"

@@ -1,0 +1,144 @@
+"""The first messages to coding agents and to models, for a job with three goals on a small project."""
+
+from dataclasses import replace
+
+import msgspec
+import pytest
+
+from codeconvoy.schemas.job_facts import JobSubmitted
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.tasks import CheckWork, EditWork, PlanWork, ReviewWork, TestWork
+from codeconvoy.schemas.votes import Ballot
+from codeconvoy.workers.agents.model.prompts import build
+from codeconvoy.workers.coding.rounds.briefing import briefing_of
+from codeconvoy.workers.coding.rounds.reviewing import VOTE
+from codeconvoy.workers.coding.wording import review_messages
+from codeconvoy.workers.coding.wording.first_message import Network, first_message, standing_rules
+from codeconvoy.workers.coding.wording.plan_format import plan_message
+from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.tasks.held_proposals import compare_files
+from tests.support.agents import contexts
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
+
+GOALS = (
+    "Add a discount to total()\n\nIt is a percentage, and 0 by default.",
+    "Round prices to whole cents. Use banker's rounding everywhere.",
+    "Document the cart in the README",
+)
+CHECK = ".venv/bin/python -m pytest -q"
+PREPARE = "python3 -m venv .venv && .venv/bin/pip install -e . pytest"
+CART = b'''"""A shopping cart."""
+
+from decimal import Decimal
+
+SHIPPING = Decimal("4.90")
+
+
+def total(prices):
+    """Return the amount to pay."""
+    return sum(prices) + SHIPPING
+'''
+DISCOUNTED = CART.replace(b"total(prices)", b"total(prices, discount=0)").replace(
+    b"sum(prices)", b"sum(prices) * (1 - discount)"
+)
+BEFORE, AFTER = (contexts.seen(content, "src/shop/cart.py") for content in (CART, DISCOUNTED))
+CHANGE = compare_files([BEFORE], [AFTER])
+REJECTION = Ballot(voter="codex", approved=False, comments="src/shop/cart.py:10: divide the discount by 100")
+REVIEWS = {
+    "reviewer": ReviewWork(since=0),
+    "reviewer_again": ReviewWork(since=0, earlier_votes=(REJECTION,), reply="Callers pass a fraction."),
+    "arbiter": ReviewWork(since=0, ballots=(REJECTION, Ballot(voter="gemini", approved=True))),
+}
+
+
+def briefed(work=None, preflight=None, network=Network.REGISTRIES, goals=GOALS, **fields):
+    """Return the job's first task, and the briefing of its agent."""
+    tasks = tuple(TaskSpec(role="claude-code", goal=goal) for goal in goals)
+    job = spec(files=(), tasks=tasks, pipeline=EDITS_ONLY, **{"check": CHECK, "prepare": PREPARE} | fields)
+    world = JobWorld()
+    world.say(JobSubmitted(spec=job, has_preflight=True))
+    world.imports()
+    checked = preflight or Checked(passed=True, executed=True, exit_code=0, seconds=41.7)
+    world.answer(world.one(CheckWork)[0], result=checked)
+    task = world.one(EditWork)[0]
+    if work is not None:
+        task = msgspec.structs.replace(task, work=msgspec.structs.replace(work, prepare=job.prepare))
+    files = ProjectFiles({"package.json"}, lambda path: b'{"scripts": {"test": "vitest run"}}')
+    return task, briefing_of(task, job, [world.state], files, network)
+
+
+def test_standing_rules(message):
+    message("first/rules", standing_rules(may_ask=True))
+
+
+def test_author(message):
+    task, briefing = briefed()
+    message("first/author", first_message(task, task.work, briefing))
+
+
+def test_author_in_a_folder_with_named_checks(message):
+    task, briefing = briefed(
+        network=Network.NONE,
+        check={"lint": "npm run lint", "test": "npm test"},
+        prepare="npm ci",
+        directory="web",
+        protect=("web/migrations/",),
+    )
+    message("first/author_in_folder", first_message(task, task.work, briefing))
+
+
+def test_a_check_that_was_stopped_has_no_duration():
+    stopped = Checked(passed=False, executed=True, exit_code=137, seconds=120.0)
+    assert briefed(preflight=stopped)[1].check_seconds == 0
+
+
+def test_many_other_goals_are_counted():
+    task, briefing = briefed(goals=[f"Translate page {number}" for number in range(30)])
+    assert first_message(task, task.work, briefing).endswith("\n- Translate page 10\n- and 19 more")
+
+
+@pytest.mark.parametrize("kind", REVIEWS)
+def test_reviewer(message, kind):
+    task, briefing = briefed(REVIEWS[kind])
+    message(f"first/{kind}", review_messages.review_message(task, task.work, briefing, CHANGE, VOTE.path))
+
+
+def test_tester(message):
+    task, briefing = briefed()
+    message("first/tester", review_messages.tester_message(task, briefing, CHANGE, ("tests/",)))
+
+
+def test_planner(message):
+    task, briefing = briefed(goals=["Let customers redeem vouchers"])
+    message("first/planner", plan_message(task, ("claude-code", "codex"), briefing, "~/convoy-plan.json"))
+
+
+def shown(work, **parts):
+    return contexts.context(work, goal=GOALS[0], **parts)
+
+
+def named(context, role):
+    return replace(context, task=msgspec.structs.replace(context.task, role=role))
+
+
+MODEL_CONTEXTS = {
+    "author": shown(EditWork(), file=BEFORE),
+    "reviewer_of_file": shown(ReviewWork(since=0), file=AFTER, base=BEFORE),
+    "reviewer": replace(named(shown(ReviewWork(since=0), file=AFTER), "reviewer"), change=CHANGE),
+    "planner": shown(PlanWork(files=("src/shop/cart.py", "README.md"), roles=("generator",))),
+    "merger": contexts.merging(CART, (CART.replace(b"+ SHIPPING", b"+ fee()"), DISCOUNTED), BEFORE.path),
+    "tester": replace(
+        shown(TestWork(since=0, test_path="tests/convoy/test_src_shop_cart.py"), file=AFTER, base=BEFORE),
+        test_command="python3 -m unittest tests/convoy/test_src_shop_cart.py",
+        import_root="src",
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", MODEL_CONTEXTS)
+def test_model(message, kind):
+    context = MODEL_CONTEXTS[kind]
+    prompt = build(context, Role(kind, context.kind, "", "openai"))
+    message(f"first/model_{kind}", f"[system]\n{prompt.system}\n\n[user]\n{prompt.message}")

@@ -56,8 +56,8 @@ _UV_OPTIONS = (
 CONDA_RECORDS = "conda-meta"
 """Holds an environment's stored variables, and the logins of channels in its history and packages' URLs."""
 _RUN = rf"(?:(?:\S*/)?(?:uv|poetry|pdm|pipenv) run{OPTIONS} )?"
-_PYTHON = r"(?:\S*/)?python[\d.]*"
-_PYTEST = rf"(?:{_PYTHON} -m |\S*/)?pytest"
+_INTERPRETER = r"(?:\S*/)?python[\d.]*"
+_PYTEST = rf"(?:{_INTERPRETER} -m |\S*/)?pytest"
 
 
 def _first_choice(files: ProjectFiles) -> ProjectKind | None:
@@ -351,7 +351,7 @@ PYTHON = Ecosystem(
     ),
     test_selections={
         rf"{_RUN}{_PYTEST}{OPTIONS}": "FILE::TEST",
-        rf"{_RUN}(?:{_PYTEST}|{_PYTHON} -m unittest|{_PYTHON} manage\.py test)(?: .*)?": "-k TEST_NAME",
+        rf"{_RUN}(?:{_PYTEST}|{_INTERPRETER} -m unittest|{_INTERPRETER} manage\.py test)(?: .*)?": "-k TEST_NAME",
     },
     failed_tests=(
         r"(?:FAILED|ERROR) ([^\s:]+\.py(?:::.+?)?)(?: - .*)?$",  # pytest

@@ -94,7 +94,9 @@ class RedisActivities:
 
     async def first_briefing(self, task: Task, briefing: Briefing) -> Briefing:
         """Return the briefing with which a round was first started, so that its recorded replies match."""
-        key, encoded = f"{self._prefix}:briefing:{task.task_id}:{task.round}", msgspec.json.encode(briefing)
+        # It holds users' text, so its key has the form that `convoy forget` erases.
+        key = f"{{{self._prefix}:briefing:{task.task_id}}}:{task.round}"
+        encoded = msgspec.json.encode(briefing)
         with suppress(RedisError, OSError):
             if not await self._redis.set(key, encoded, nx=True, ex=KEEP_BEGUN_SECONDS):
                 return decoding.from_json(await self._redis.get(key) or encoded, type=Briefing)
@@ -104,7 +106,9 @@ class RedisActivities:
         """Note that a task's job has agents on its workspace, and return the ids of all such jobs."""
         with suppress(RedisError, OSError):
             key, commands = self._jobs_key(task.workspace), self._redis.pipeline()
-            commands.sadd(key, task.job_id).expire(key, KEEP_BEGUN_SECONDS).smembers(key)
+            commands.sadd(key, task.job_id)
+            commands.expire(key, KEEP_BEGUN_SECONDS)
+            commands.smembers(key)
             return {job_id.decode() for job_id in (await commands.execute())[-1]}
         return set()
 

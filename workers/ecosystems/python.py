@@ -351,7 +351,7 @@ PYTHON = Ecosystem(
     ),
     test_selections={
         rf"{_RUN}{_PYTEST}{OPTIONS}": "FILE::TEST",
-        rf"{_RUN}(?:{_PYTEST}|{_INTERPRETER} -m unittest|{_INTERPRETER} manage\.py test)(?: .*)?": "-k TEST_NAME",
+        rf"{_RUN}(?:{_PYTEST}|{_INTERPRETER} (?:-m unittest|manage\.py test))(?: .*)?": "-k TEST_NAME",
     },
     failed_tests=(
         r"(?:FAILED|ERROR) ([^\s:]+\.py(?:::.+?)?)(?: - .*)?$",  # pytest

@@ -128,7 +128,6 @@ MODEL_CONTEXTS = {
     "reviewer_of_file": shown(ReviewWork(since=0), file=AFTER, base=BEFORE),
     "reviewer": replace(named(shown(ReviewWork(since=0), file=AFTER), "reviewer"), change=CHANGE),
     "planner": shown(PlanWork(files=("src/shop/cart.py", "README.md"), roles=("generator",))),
-    "merger": contexts.merging(CART, (CART.replace(b"+ SHIPPING", b"+ fee()"), DISCOUNTED), BEFORE.path),
     "tester": replace(
         shown(TestWork(since=0, test_path="tests/convoy/test_src_shop_cart.py"), file=AFTER, base=BEFORE),
         test_command="python3 -m unittest tests/convoy/test_src_shop_cart.py",

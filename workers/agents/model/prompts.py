@@ -289,7 +289,10 @@ def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
             diff_part(f"All that side {i} changed", context.base, side, MAX_SIDE_LINES)
             for i, side in enumerate(sides, 1)
         ),
-        *feedback_parts("Automatic merges have failed, because:", [attempt.reason for attempt in work.tried]),
+        *feedback_parts(
+            "Tried before, without success:",
+            [f"{attempt.strategy}: {attempt.reason}" for attempt in work.tried],
+        ),
         *(part for region in partial.regions for part in _region(partial, charset, region)),
     ]
 

@@ -78,7 +78,7 @@ def test_a_merge_fills_the_regions_alone() -> None:
         "a region is left, 1 in all",
         "- adder: adds zero (goal: add)",
         "- typer: makes an int (goal: type)",
-        "- both changed line 5",
+        "three_way: both changed line 5",
         "Region 1 before both sides changed it",
         "Region 1 on side 2",
         "+    return int(1)",

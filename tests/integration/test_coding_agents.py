@@ -328,7 +328,7 @@ def test_agents_without_sessions_resolve_their_conflicts_with_each_other(place):
     job = fleet.ended(job_id)
     tree = place.files(job.published.branch)
     assert (job.status, sorted(tree["notes.txt"].decode().split())) == ("succeeded", [*names, "one"])
-    assert [b"- notes.txt: Add " in tree[path] for path in tree if path.endswith(".told")] == [True] * 2
+    assert [b"\n- Add " in tree[path] for path in tree if path.endswith(".told")] == [True] * 2
 
 
 def test_a_role_that_starts_over_gets_feedback_but_no_draft(place):

@@ -83,7 +83,7 @@ class Merger:
     may_answer: threading.Event = field(default_factory=threading.Event)
 
     def __call__(self, asked: Asked) -> str:
-        path = asked.prompt.partition("Two sides changed ")[2].partition(". git merged")[0]
+        path = asked.prompt.partition("Resolve the merge conflicts in ")[2].partition(": ")[0]
         self.asked.append(path)
         assert self.may_answer.wait(WAIT_SECONDS)
         tries = self.answers[path]

@@ -12,11 +12,11 @@ from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.backoff import poll
-from codeconvoy.workers.coding.rounds.commit_message import commit_message, title_of
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.wording.first_message import MAX_OTHER_GOALS, Briefing, Network
 from codeconvoy.workers.ecosystems.catalog import command_for_some_tests
 from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 DISPATCH_SECONDS = 2.0
@@ -54,7 +54,7 @@ def briefing_of(
         check_seconds=next(filter(None, (_check_seconds(job, checks) for job in jobs)), 0.0),
         some_tests=tuple(dict.fromkeys(filter(None, selections))),
         network=network,
-        other_goals=tuple(title_of(commit_message(goal, ())) for goal in goals[:MAX_OTHER_GOALS]),
+        other_goals=tuple(title_of(goal) for goal in goals[:MAX_OTHER_GOALS]),
         more_goals=len(goals[MAX_OTHER_GOALS:]),
     )
 

@@ -1,4 +1,4 @@
-"""Each kind of message to an agent, as a text file beside its test. `UPDATE_MESSAGES=1` rewrites the files."""
+"""Each kind of message to an agent, as a text file beside its test. `UPDATE_MESSAGES=1` rewrites them."""
 
 import os
 from pathlib import Path

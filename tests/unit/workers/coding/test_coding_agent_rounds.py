@@ -141,7 +141,7 @@ def test_edits_that_were_merged_with_an_agent_s_own_are_news_to_it(tmp_path: Pat
     assert agent.content("two.py") == two(2, 2)
     agent.interrupt_round(lambda root: None)
     assert agent.do_round(write("a.py", b"x = 10\n")) is AnswerKind.LANDED
-    assert agent.told.endswith("\n- two.py: edit two.py")
+    assert agent.told.endswith("\n- edit two.py (two.py)")
 
 
 def test_edits_of_an_interrupted_round_are_kept_though_the_one_before_has_landed(tmp_path: Path) -> None:

@@ -149,7 +149,7 @@ def test_coding_agents_review_and_arbitrate_one_file(place: Place) -> None:
     work = task(
         author="echo two > notes.txt",
         first="vote false no",
-        judge="heard ^+two && heard first rejected && vote true",
+        judge="heard 1 +two && heard first rejected && vote true",
     )
     place.server.model = lambda asked: '{"approved": true}'
     pipeline = {"generate": [], "review": ["first", "reviewer"], "test": [], "quorum": 2}

@@ -351,7 +351,10 @@ PYTHON = Ecosystem(
     ),
     test_selections={
         rf"{_RUN}{_PYTEST}{OPTIONS}": "FILE::TEST",
-        rf"{_RUN}(?:{_PYTEST}|{_INTERPRETER} (?:-m unittest|manage\.py test))(?: .*)?": "-k TEST_NAME",
+        # A second `-k` would replace the first one, or add to it.
+        rf"(?!.* -k){_RUN}(?:{_PYTEST}|{_INTERPRETER} (?:-m unittest|manage\.py test))(?: .*)?": (
+            "-k TEST_NAME"
+        ),
     },
     failed_tests=(
         r"(?:FAILED|ERROR) ([^\s:]+\.py(?:::.+?)?)(?: - .*)?$",  # pytest

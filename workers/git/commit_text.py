@@ -9,6 +9,7 @@ MAX_TITLE_CHARS = 72
 MAX_EXCERPT_CHARS = 500
 """The most that a body quotes of a goal."""
 _MIN_CLAUSE_CHARS = 20
+_MAX_WRAPPED_CHARS = 90
 _CODE_BLOCK = re.compile(r"^ *(```|~~~).*?(?:^ *\1 *$|\Z)", re.DOTALL | re.MULTILINE)
 _HEADING = re.compile(r"#{1,6} +")
 _ITEM = re.compile(r" *(?:[-*+]|\d+[.)]) +(?:\[[ xX]\] +)?")
@@ -53,10 +54,13 @@ def tidy(message: str) -> str:
     line = _plain(first)
     title = _shortened(line)
     overlong = _wrapped(line) if title != _unpunctuated(line) else ""
-    lines = (
-        _wrapped(line) if line[:1].isalpha() and not is_trailer(line) else line for line in body.split("\n")
-    )
+    lines = (_wrapped(line) if _is_unwrapped(line) else line for line in body.split("\n"))
     return "\n\n".join(filter(None, (title, overlong, "\n".join(lines).strip("\r\n"))))
+
+
+def _is_unwrapped(line: str) -> bool:
+    """Return whether a line is a whole paragraph. To break a slightly long one would leave a stray word."""
+    return len(line) > _MAX_WRAPPED_CHARS and line[0].isalpha() and not is_trailer(line)
 
 
 def is_trailer(line: str) -> bool:

@@ -35,6 +35,7 @@ QUESTIONS = (
     "If you can't go on without a decision that only the user can make, begin your final message with "
     f"'{QUESTION}:'. Your edits are kept, and you continue with the answer. Decide all else yourself."
 )
+_REVIEWED = "Your change is reviewed before it is merged. After a rejection you can revise it."
 
 
 class Network(StrEnum):
@@ -85,6 +86,7 @@ def first_message(task: Task, work: EditWork, briefing: Briefing) -> str:
         scope_of(task, work),
         protection_notice(task),
         campaign_notice(task),
+        _REVIEWED if task.terms.hold else "",
         project_notes(task, briefing, check_notice),
         others,
     )

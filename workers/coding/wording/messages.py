@@ -47,7 +47,8 @@ def scope_of(task: Task, work: EditWork) -> str:
 
 def user_messages(sent: Sequence[UserMessage]) -> str:
     advice = f"If the user expects a reply, begin your final message with '{ANSWER}:'."
-    return "\n\n".join((*map(str, sent), advice)) if sent else ""
+    only_answers = all(message.question for message in sent)
+    return "\n\n".join((*map(str, sent), *(() if only_answers else (advice,))))
 
 
 def again_message(task: Task) -> str:

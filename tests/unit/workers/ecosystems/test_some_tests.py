@@ -32,6 +32,10 @@ def test_arguments_are_added_to_the_check(check, arguments):
     assert selection(check) == f"{check} {arguments}"
 
 
+def test_a_selection_of_the_check_is_not_replaced():
+    assert not selection("pytest -k 'not slow' tests")
+
+
 def test_later_steps_are_left_out():
     assert selection("pytest && ruff check .") == "pytest FILE::TEST"
 

@@ -41,3 +41,9 @@ def test_a_body_is_the_beginning_of_the_goal_in_whole_sentences():
 @given(st.text("ab A.:/#*`-()\n", max_size=300))
 def test_no_title_is_too_long(text):
     assert len(title_of(text)) <= MAX_TITLE_CHARS >= len(tidy(text).partition("\n")[0])
+
+
+def test_a_body_that_its_author_has_wrapped_keeps_its_lines():
+    message = f"Add a limit\n\n{'word ' * 15}ends\nhere."
+    assert tidy(message) == message
+    assert max(map(len, tidy(f"Add a limit\n\n{'word ' * 40}").splitlines())) <= MAX_TITLE_CHARS

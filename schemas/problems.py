@@ -1,11 +1,13 @@
 """Problems: what the finder of a campaign lists, and its agents fix."""
 
 import re
+from textwrap import indent
 
 import msgspec
 
 MAX_PROBLEM_CHARS = 300
 """Length of a problem's text, and of its detail."""
+MAX_NOTES_CHARS = 3_000
 
 _MOVING = re.compile(r"(?<=\bline )\d+|(?<=\.\w)(?::\d+)+|(?<=\.\w\w)(?::\d+)+|\b0x[0-9a-f]{8,}")
 """Line numbers and addresses inside a message, which change although the problem stays."""
@@ -22,12 +24,22 @@ class Problem(msgspec.Struct, frozen=True):
     """The finder's message, or the name of a failing test. Empty for a bare path."""
     detail: str = ""
     """Further words that may differ between two runs, such as the reason why a test fails."""
+    column: int = 0
+    """0 if the finder names none."""
+    notes: str = ""
+    """The other lines of the diagnostic: source excerpt, notes, help or traceback."""
 
     @property
     def identity(self) -> tuple[str, str]:
         """What stays the same if the problem moves to another line. A file can have equal problems."""
         return self.path, _MOVING.sub("", self.text)
 
+    @property
+    def diagnostic(self) -> str:
+        """All that the finder has printed about the problem, for the agent that fixes it."""
+        return f"{self}\n{indent(self.notes, '    ')}" if self.notes else str(self)
+
     def __str__(self) -> str:
-        place = f"{self.path}:{self.line}" if self.line else self.path
+        numbers = filter(None, (self.line, self.line and self.column))
+        place = ":".join((self.path, *map(str, numbers)))
         return ": ".join(filter(None, (place, self.text, self.detail)))

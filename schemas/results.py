@@ -225,6 +225,8 @@ class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """The ids of the failed tasks whose problems are gone, or have had a later attempt."""
     stop: int = 0
     """A digest of the problems if the finder has stopped early, so that their number says little; else 0."""
+    own_total: int | None = None
+    """The total that the finder has printed, if it differs from `count`."""
 
 
 Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published | Asked | Found

@@ -66,7 +66,7 @@ def _redact_result(result: Result, redact: Redact) -> Result:
 
 def _redact_problem(problem: Problem, redact: Redact) -> Problem:
     text, detail = clean_text(problem.text, redact), clean_text(problem.detail, redact)
-    return msgspec.structs.replace(problem, text=text, detail=detail)
+    return msgspec.structs.replace(problem, text=text, detail=detail, notes=clean_text(problem.notes, redact))
 
 
 def _redact_words(words: S, redact: Redact) -> S:

@@ -36,7 +36,7 @@ def goal_of(spec: JobSpec, share: Share, earlier: TaskState | None) -> str:
         )
     else:
         heading = f"Fix these problems, which `{spec.until}` reports:"
-    listed = "\n".join((heading, *(f"- {problem}" for problem in share.problems)))
+    listed = "\n".join((heading, *(f"- {problem.diagnostic}" for problem in share.problems)))
     failure = f"An earlier attempt has failed: {why_unfixed(earlier)[:MAX_CAUSE_CHARS]}" if earlier else ""
     return "\n\n".join(filter(None, (title_of(share), spec.goal.strip(), listed, failure)))
 

@@ -25,7 +25,7 @@ def findings_in(paths: set[str], task: str) -> list[Finding]:
 
 def listed_findings(task: str) -> list[Finding]:
     """Return ruff's present finding for each listed problem: the nearest one of its rule."""
-    listed = re.findall(r"^- (\S+?):(\d+): (\w+)", task, re.MULTILINE)
+    listed = re.findall(r"^- (\S+?):(\d+)(?::\d+)?: (\w+)", task, re.MULTILINE)
     present, chosen = findings_in({path for path, _, _ in listed}, task) if listed else [], []
     for path, line, code in listed:
         same = [one for one in present if one["code"] == code and one["filename"].endswith(f"/{path}")]

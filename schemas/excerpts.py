@@ -12,7 +12,8 @@ MAX_CAUSE_CHARS = 300
 MAX_QUOTE_CHARS = 500
 """Length of an agent's or a model's words inside a reason."""
 
-_CONTROL_SEQUENCE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
+_CONTROL_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[()][0-~])|\x0f")
+"""ECMA-48: colours and cursor movements, hyperlinks, and the character sets with which `tput sgr0` ends."""
 
 
 def without_colours(text: str) -> str:

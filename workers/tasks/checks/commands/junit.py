@@ -71,6 +71,8 @@ class FailedCase:
     file: str
     line: int
     message: str
+    text: list[str] = field(default_factory=list)
+    """The pieces of the failure's content, such as a traceback."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +132,7 @@ def parse_failures(content: bytes) -> list[FailedCase]:
 def _parse(content: bytes, path: str) -> "_Cases":
     cases, parser = _Cases(path), expat.ParserCreate()
     parser.StartElementHandler, parser.EndElementHandler = cases.start, cases.end
+    parser.CharacterDataHandler, parser.buffer_text = cases.take_text, True
     parser.StartDoctypeDeclHandler = _refuse_doctype
     try:
         parser.Parse(_CONTROL.sub(b" ", content).lstrip(), True)
@@ -179,6 +182,10 @@ class _Cases:
         number = int(line) if re.fullmatch(r"[0-9]{1,9}", line) else 0
         file = self._attributes.get("file", "")
         self.failures.append(FailedCase(self._case, self._suite, file, number, message[:MAX_NAME_CHARS]))
+
+    def take_text(self, text: str) -> None:
+        if self._open[-2:] in (["testcase", "failure"], ["testcase", "error"]):
+            self.failures[-1].text.append(text)
 
     def end(self, tag: str) -> None:
         self._open.pop()

@@ -3,13 +3,25 @@
 import posixpath
 import re
 from collections import defaultdict
-from collections.abc import Collection, Sequence
-from functools import cached_property
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import cache, cached_property, partial
 from urllib.parse import unquote
 
+from codeconvoy.schemas.errors import UnreadableFinder
+from codeconvoy.schemas.excerpts import first_names
+
+Resolve = Callable[[str], str]
+"""Returns the file of the repository that a printed path names; empty if there is none."""
+
+FILE_NAME = re.compile(r"[^\s:'\"(]*\.[A-Za-z]\w{0,9}")
 _FOLDER_OF_COMMAND = re.compile(
     r"""(?:\b(?:cd|pushd)|\s(?:-C|--prefix|--cwd|--directory))[ =]+["']?([^\s"';&|)]+)"""
     r"""|--manifest-path[ =]+["']?(\S+)/Cargo\.toml"""
+)
+_PACKAGE_OF_COMMAND = re.compile(r"""\s(?:--filter|-F|-w|--workspace|workspace)[ =]+["']?([^\s"';&|)]+)""")
+_IN_EACH_PACKAGE = re.compile(
+    r"\bp?npm\b[^|;&]*\s(?:-r|--recursive|--filter|-ws|--workspaces)\b|\b(?:turbo|lerna|nx|yarn workspaces)\s"
+    r"""|\b(?:cd|pushd) ["']?[$`{]|\s-execdir\s"""
 )
 _OCTAL = re.compile(rb"\\([0-3][0-7]{2}|.)")
 _ESCAPES = {b"t": b"\t", b"n": b"\n"}
@@ -18,35 +30,74 @@ _ESCAPES = {b"t": b"\t", b"n": b"\n"}
 class PrintedPaths:
     """The files of the tree on which a finder ran, by any name that it may give them."""
 
-    def __init__(self, files: Collection[str], command: str, directory: str, root: str) -> None:
-        self._files, self._root = files, root.rstrip("/") + "/"
-        entered = (
-            posixpath.join(directory, "".join(groups)) for groups in _FOLDER_OF_COMMAND.findall(command)
+    def __init__(
+        self, files: Collection[str], command: str, directory: str, root: str, packages: Mapping[str, str]
+    ) -> None:
+        """`packages` has the name of the npm package in each folder."""
+        self._files, self._root, self._packages = files, root.rstrip("/") + "/", packages
+        self._directory = directory
+        selected = (
+            self.package_named(name) or self.package_at(name) for name in _PACKAGE_OF_COMMAND.findall(command)
         )
-        self._folders = (*entered, directory, "")
-        self._known: dict[str, str] = {}
+        self._entered = (*_entered_folders(command, directory), *filter(None, selected))
+        self._may_be_anywhere = bool(_IN_EACH_PACKAGE.search(command))
 
-    def resolve(self, printed: str) -> str:
-        """Return the file that a printed path or URI names; empty if the repository has none."""
-        if printed not in self._known:
-            self._known[printed] = self._resolve(_decode(printed))
-        return self._known[printed]
+    def resolver(self, folder: str = "") -> Resolve:
+        """Return what resolves the paths and URIs that were printed in a folder, if that is known.
 
-    def _resolve(self, path: str) -> str:
+        It raises `UnreadableFinder` for a path that could name several files.
+        """
+        return cache(partial(self._resolve, folder))
+
+    def from_top(self, absolute: str) -> str:
+        return (posixpath.normpath(absolute) + "/").removeprefix(self._root).rstrip("/")
+
+    def package_named(self, name: str) -> str:
+        """Return the folder of the package with this name; empty unless there is exactly one."""
+        return _only(self._folders_by_name.get(name, ())) if name and name not in self._files else ""
+
+    def package_at(self, printed: str) -> str:
+        """Return the folder of a package, whose start pnpm may have cut off; empty if there is none."""
+        if printed.startswith("..."):
+            return _only([folder for folder in self._packages if folder.endswith(printed[3:])])
+        folder = _join(self._directory, printed)
+        return folder if folder in self._packages else ""
+
+    def _resolve(self, folder: str, printed: str) -> str:
+        path = _decode(printed)
         if path.startswith("/"):
-            inner = posixpath.normpath(path).removeprefix(self._root)
-            return inner if inner in self._files else ""
-        for folder in self._folders:
-            if (joined := posixpath.normpath(posixpath.join(folder, path))) in self._files:
-                return joined
+            return inner if (inner := self.from_top(path)) in self._files else ""
+        matches = next(filter(None, self._candidates(folder, path)), [])
+        if len(matches) > 1:
+            raise UnreadableFinder(
+                f"the path {path[:200]!r} is ambiguous: it could be {first_names(matches, 3)}",
+                "Make it print absolute paths, or run one campaign for each package, as in `cd PACKAGE && …`",
+            )
+        return _only(matches)
+
+    def _candidates(self, folder: str, path: str) -> Iterator[list[str]]:
+        """Yield the files that a relative path may name, from the best evidence to the weakest."""
+
+        def within(*folders: str) -> list[str]:
+            return sorted({joined for base in folders if (joined := _join(base, path)) in self._files})
+
+        if folder:
+            yield within(folder)
+        yield within(*self._entered)
+        nearest = within(self._directory) or within("")
+        if not self._may_be_anywhere:
+            yield nearest
         # A script may enter a folder by itself, and a report may name a class by its package.
         ending = "/" + posixpath.normpath(path)
-        matches = [
-            candidate
-            for candidate in self._by_name.get(posixpath.basename(path), ())
-            if candidate.endswith(ending)
-        ]
-        return matches[0] if len(matches) == 1 else ""
+        same_name = self._by_name.get(posixpath.basename(path), ())
+        yield sorted({*nearest, *(candidate for candidate in same_name if candidate.endswith(ending))})
+
+    @cached_property
+    def _folders_by_name(self) -> dict[str, Sequence[str]]:
+        by_name = defaultdict[str, list[str]](list)
+        for folder, name in self._packages.items():
+            by_name[name].append(folder)
+        return dict(by_name)
 
     @cached_property
     def _by_name(self) -> dict[str, Sequence[str]]:
@@ -54,6 +105,29 @@ class PrintedPaths:
         for path in self._files:
             by_name[posixpath.basename(path)].append(path)
         return dict(by_name)
+
+
+def require_file(printed: str, resolve: Resolve) -> str:
+    """Return the file of a problem. No agent can fix one elsewhere, and to drop it would fake a success."""
+    if path := resolve(printed):
+        return path
+    reason = f"it lists a problem in {printed[:200]!r}, which is not a file of the repository"
+    raise UnreadableFinder(reason, "Correct the path, or exclude ignored and generated files")
+
+
+def _entered_folders(command: str, directory: str) -> Iterator[str]:
+    latest = directory
+    for name in map("".join, _FOLDER_OF_COMMAND.findall(command)):
+        # A subshell may have ended since the last `cd`, or not.
+        yield from (_join(directory, name), latest := _join(latest, name))
+
+
+def _join(folder: str, path: str) -> str:
+    return posixpath.normpath(posixpath.join(folder, path))
+
+
+def _only(names: Sequence[str]) -> str:
+    return names[0] if len(names) == 1 else ""
 
 
 def _decode(printed: str) -> str:

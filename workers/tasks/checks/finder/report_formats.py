@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from urllib.parse import unquote
 
 import msgspec
@@ -10,7 +11,7 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import InvalidReport, UnreadableFinder
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.tasks.checks.commands.junit import FailedCase, parse_failures
-from codeconvoy.workers.tasks.checks.finder.text_formats import Resolve, require_file
+from codeconvoy.workers.tasks.checks.finder.printed_paths import Resolve, require_file
 
 _SARIF = re.compile(rb'^\{(?=.*"runs"\s*:)', re.MULTILINE | re.DOTALL)
 _JUNIT = re.compile(rb"^(?:<\?xml[^>]*>\s*)?<testsuites?\b", re.MULTILINE)
@@ -30,10 +31,12 @@ class _Message(_Part):
 class _ArtifactLocation(_Part):
     uri: str = ""
     index: int = -1
+    uri_base_id: str = ""
 
 
 class _Region(_Part):
     start_line: int = 0
+    start_column: int = 0
 
 
 class _PhysicalLocation(_Part):
@@ -43,6 +46,24 @@ class _PhysicalLocation(_Part):
 
 class _Location(_Part):
     physical_location: _PhysicalLocation | None = None
+    message: _Message = msgspec.field(default_factory=_Message)
+
+
+class _Fix(_Part):
+    description: _Message = msgspec.field(default_factory=_Message)
+
+
+class _Rule(_Part):
+    id: str = ""
+    help_uri: str | None = None
+
+
+class _Driver(_Part):
+    rules: tuple[_Rule, ...] = ()
+
+
+class _Tool(_Part):
+    driver: _Driver = msgspec.field(default_factory=_Driver)
 
 
 class _Suppression(_Part):
@@ -56,6 +77,8 @@ class _Result(_Part):
     baseline_state: str = ""
     locations: tuple[_Location, ...] = ()
     suppressions: tuple[_Suppression, ...] | None = None
+    related_locations: tuple[_Location, ...] = ()
+    fixes: tuple[_Fix, ...] = ()
 
 
 class _Artifact(_Part):
@@ -73,6 +96,8 @@ class _Run(_Part):
     """None if the tool failed to start."""
     artifacts: tuple[_Artifact, ...] = ()
     invocations: tuple[_Invocation, ...] = ()
+    tool: _Tool = msgspec.field(default_factory=_Tool)
+    original_uri_base_ids: dict[str, _ArtifactLocation] = {}
 
 
 class _Log(_Part):
@@ -110,32 +135,50 @@ def _sarif_problems(log: _Log, resolve: Resolve) -> Iterator[Problem]:
         has_failed = not unparsed and not all(call.execution_successful for call in run.invocations)
         if run.results is None or has_failed:
             raise UnreadableFinder("its SARIF report records that the tool has failed")
+        manuals = {rule.id: rule.help_uri for rule in run.tool.driver.rules}
         for result in (*run.results, *unparsed):
             is_suppressed = any(suppression.status == "accepted" for suppression in result.suppressions or ())
             if result.kind == "fail" and result.baseline_state != "absent" and not is_suppressed:
                 text = f"{result.rule_id or ''} {result.message.text}"
-                yield Problem(*_place(result, run, resolve), text)
+                place = next((place for place in result.locations if place.physical_location), _Location())
+                printed, region = _place(place, run)
+                path = printed and require_file(_with_base(place, run, resolve) or printed, resolve)
+                notes = "\n".join(_notes(result, run, manuals.get(result.rule_id or "")))
+                yield Problem(path, region.start_line, text, column=region.start_column, notes=notes)
 
 
-def _place(result: _Result, run: _Run, resolve: Resolve) -> tuple[str, int]:
-    place = next(
-        filter(None, (location.physical_location for location in result.locations)), _PhysicalLocation()
-    )
+def _notes(result: _Result, run: _Run, manual: str | None) -> Iterator[str]:
+    for related in result.related_locations:
+        printed, region = _place(related, run)
+        yield str(Problem(printed, region.start_line, f"note: {related.message.text}"))
+    helps = (*(fix.description.text for fix in result.fixes), manual)
+    yield from (f"help: {text}" for text in helps if text)
+
+
+def _place(location: _Location, run: _Run) -> tuple[str, _Region]:
+    place = location.physical_location or _PhysicalLocation()
     artifact = place.artifact_location
     if not artifact.uri and 0 <= artifact.index < len(run.artifacts):
         artifact = run.artifacts[artifact.index].location
-    printed = artifact.uri if artifact.uri.startswith("file:") else unquote(artifact.uri)
-    return printed and require_file(printed, resolve), place.region.start_line
+    return artifact.uri if artifact.uri.startswith("file:") else unquote(artifact.uri), place.region
+
+
+def _with_base(location: _Location, run: _Run, resolve: Resolve) -> str:
+    """Return the URI of a place within the folder that its report names; empty if that is no file."""
+    artifact = (location.physical_location or _PhysicalLocation()).artifact_location
+    base = run.original_uri_base_ids.get(artifact.uri_base_id)
+    return base.uri + artifact.uri if base and resolve(base.uri + artifact.uri) else ""
 
 
 def _failed_case(case: FailedCase, resolve: Resolve) -> Problem:
-    test = case.test
+    test, notes = case.test, "".join(case.text)
     if path := resolve(case.suite):  # a linter writes a suite for each file, and a case for each finding
         if case.line or test.name.startswith("org."):
-            return Problem(path, case.line, f"{test.name} {case.message}")
+            return Problem(path, case.line, f"{test.name} {case.message}", notes=notes)
     else:
-        path = next(filter(None, map(resolve, _possible_files(case))), "")
-    return Problem(path, case.line, str(test), case.message)
+        with suppress(UnreadableFinder):  # the name of a test identifies it, also if its file is ambiguous
+            path = next(filter(None, map(resolve, _possible_files(case))), "")
+    return Problem(path, case.line, str(test), case.message, notes=notes)
 
 
 def _possible_files(case: FailedCase) -> Iterator[str]:

@@ -2,6 +2,8 @@
 
 import asyncio
 import os
+import posixpath
+import re
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -10,6 +12,7 @@ import msgspec
 from cachetools import LRUCache
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.campaign_records import MAX_PROBLEMS, Finder
 from codeconvoy.schemas.errors import Unavailable, UnreadableFinder
 from codeconvoy.schemas.excerpts import last_lines
@@ -22,6 +25,7 @@ from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, named_reports, read_listing
+from codeconvoy.workers.tasks.checks.finder.pipes import Stage, trace_pipes
 from codeconvoy.workers.tasks.checks.finder.rewritten import rewritten_files
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
@@ -30,9 +34,10 @@ MAX_OUTPUT_BYTES = 256 * 1024**2
 MAX_LOGGED_CHARS = 64 * 1024
 REMEMBERED_PROBLEMS, PROBLEMS_PER_TREE = 3 * MAX_PROBLEMS, 20_000
 """The size of the memory, and what each tree counts at least."""
+_MAX_MANIFEST_BYTES = 1024**2
 _NARROW = "Narrow the finder to some folders or rules, and run one campaign after the other"
-_STDOUT, _STDERR, _FOLDER = ".finder-stdout", ".finder-stderr", ".finder-folder"
-_REDIRECTION = f"pwd -P >~/{_FOLDER}; exec >>~/{_STDOUT} 2>>~/{_STDERR}"
+_STDOUT, _STDERR, _FOLDER, _PIPE = ".finder-stdout", ".finder-stderr", ".finder-folder", ".finder-pipe"
+_REDIRECTION = f"convoy_pipe=~/{_PIPE}; pwd -P >~/{_FOLDER}; exec >>~/{_STDOUT} 2>>~/{_STDERR}"
 """The sandbox joins both streams and keeps only their end, so the whole of each goes to a file."""
 
 
@@ -57,7 +62,8 @@ class SandboxFinders(Finders):
     def __init__(self, preparations: Preparations) -> None:
         self._preparations = preparations
         self._known = LRUCache[Hashable, Census](
-            REMEMBERED_PROBLEMS, getsizeof=lambda census: max(len(census), PROBLEMS_PER_TREE)
+            REMEMBERED_PROBLEMS,
+            getsizeof=lambda census: max(len(census) + len(census.unfiltered), PROBLEMS_PER_TREE),
         )
 
     @override
@@ -80,9 +86,11 @@ class SandboxFinders(Finders):
             directory=finder.directory,
             services=finder.services,
         )
-        written = _WrittenFiles(tree, named_reports(finder.command, finder.directory, tree.files))
+        traced = trace_pipes(finder.command)
+        reports = named_reports(finder.command, finder.directory, tree.files)
+        written = _WrittenFiles(tree, reports, traced.stages)
         commands = SnapshotCommands(self._preparations, setup, log, written.collect)
-        ended = await commands.run(f"{_REDIRECTION}\n{finder.command}", tree, seconds)
+        ended = await commands.run(f"{_REDIRECTION}\n{traced.line}", tree, seconds)
         if ended.failed_prerequisite is Prerequisite.SANDBOX:
             raise Unavailable("Sandbox", f"the finder can't run: {ended.output}", ended.remedy)
         if ended.failed_prerequisite is Prerequisite.SERVICE:
@@ -104,6 +112,8 @@ class SandboxFinders(Finders):
             root=written.texts[_FOLDER].rstrip("\n").removesuffix(finder.directory).rstrip("/"),
             reports=written.reports,
             rewritten=written.rewritten,
+            stages=written.stages,
+            packages=written.packages,
         )
 
 
@@ -113,9 +123,12 @@ class _WrittenFiles:
 
     tree: SnapshotTree
     report_paths: list[str]
+    stage_commands: list[str]
     texts: dict[str, str] = field(default_factory=lambda: dict.fromkeys((_FOLDER, _STDOUT, _STDERR), ""))
     reports: dict[str, bytes] = field(default_factory=dict)
     rewritten: list[str] = field(default_factory=list)
+    stages: list[Stage] = field(default_factory=list)
+    packages: dict[str, str] = field(default_factory=dict)
     room: int = MAX_OUTPUT_BYTES
 
     async def collect(self, sandbox: Sandbox) -> None:
@@ -127,10 +140,21 @@ class _WrittenFiles:
             self.reports = {
                 path: content for path in self.report_paths if (content := self._read(checkout, path))
             }
+            self.stages = [self._read_stage(home, *stage) for stage in enumerate(self.stage_commands)]
+            self.packages = {
+                posixpath.dirname(path): _package_name(checkout.read(path, _MAX_MANIFEST_BYTES) or b"")
+                for path in self.tree.files
+                if path.endswith("/package.json")
+            }
             if self.texts[_FOLDER]:
                 with home.folder("") as folder:
                     start = os.stat(_FOLDER, dir_fd=folder, follow_symlinks=False).st_mtime_ns
                 self.rewritten = list(rewritten_files(checkout, self.tree, start))
+
+    def _read_stage(self, home: Directory, number: int, command: str) -> Stage:
+        statuses = re.findall(rb"\d{1,3}", self._read(home, f"{_PIPE}.{number}.status"))
+        output = self._read(home, f"{_PIPE}.{number}").decode(errors="replace")
+        return Stage(command, max(map(int, statuses), default=0), output)
 
     def _read(self, directory: Directory, path: str) -> bytes:
         content = directory.read(path, max(self.room, 0) + 1) or b""
@@ -138,9 +162,20 @@ class _WrittenFiles:
         return content
 
 
+class _Manifest(msgspec.Struct):
+    name: str = ""
+
+
+def _package_name(manifest: bytes) -> str:
+    try:
+        return decoding.from_json(manifest, type=_Manifest).name
+    except (msgspec.DecodeError, UnicodeDecodeError):  # a template or a fixture, which no tool runs in
+        return ""
+
+
 def _census_of(run: FinderRun, tree: SnapshotTree) -> Census:
     listing = read_listing(run, tree.files)
-    if len(listing.problems) > MAX_PROBLEMS:
-        reason = f"it lists {len(listing.problems):,} problems, more than {MAX_PROBLEMS:,}"
+    if (count := max(len(listing.problems), len(listing.unfiltered))) > MAX_PROBLEMS:
+        reason = f"it lists {count:,} problems, more than {MAX_PROBLEMS:,}"
         raise UnreadableFinder(reason, _NARROW)
     return Census(listing)

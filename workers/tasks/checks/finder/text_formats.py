@@ -1,146 +1,171 @@
-"""Reads problems from the text that linters, compilers, searches and pytest print by default."""
+"""Reads problems from the text that linters, compilers and searches print by default."""
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from itertools import islice
 
-from codeconvoy.schemas.errors import UnreadableFinder
+from msgspec.structs import replace
+
 from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.tasks.checks.finder.printed_paths import FILE_NAME, Resolve, require_file
+from codeconvoy.workers.tasks.checks.finder.pytest_output import failed_tests, pytest_span
 
-Resolve = Callable[[str], str]
-"""Returns the file of the repository that a printed path names; empty if there is none."""
-
-MAX_LINE_CHARS = 2_000
-"""The start of a line that is read. A match in a minified file is as long as the file."""
 _MAX_WRAPPED_LINES = 12
 
 _LEAD = r"(?:vet: |[ew]: |\[(?:ERROR|WARN(?:ING)?)\] )?"
 _LOCATED = (
-    re.compile(rf"{_LEAD}(\S.*?):(\d+)(?::\d+){{0,3}}(?::| - | |$)(.*)"),
-    re.compile(r"(\S.*?)\((\d+),\d+\):(.*)"),  # tsc, MSBuild
-    re.compile(rf"{_LEAD}(\S.*?):\[(\d+),\d+\](.*)"),  # Maven
+    re.compile(rf"{_LEAD}(\S.*?):(\d+)(?::(\d+))?(?:(?::\d+){{1,2}}|-\d+(?::\d+)?)?(?::| - | |$)(.*)"),
+    re.compile(r"(\S.*?)\((\d+),(\d+)\):(.*)"),  # tsc, MSBuild
+    re.compile(rf"{_LEAD}(\S.*?):\[(\d+),(\d+)\](.*)"),  # Maven
 )
+"""Each has the groups path, line, column and text."""
 _WITHOUT_LINE = re.compile(r"(\S.*?):(.*)")
 _BARE = re.compile(
     r"(?:[Ww]ould reformat:? |\[warn\] |Binary file |grep: )?(.+?)(?:(?:: binary file)? matches)?"
 )
-_ARROW = re.compile(r"\s*--> (.+?):(\d+):\d+")
+_ARROW = re.compile(r"\s*--> (.+?):(\d+):(\d+)")
 """The place of a diagnostic of rustc or ruff, whose message is in the line above."""
-_REMARK = re.compile(r" (?:note|help)(?:\[\w+\])?: ")
-_STYLISH_ROW = re.compile(r"\s+(\d+):\d+\s+((?:error|warning|[✖⚠])\s.*)")
-_FILE_NAME = re.compile(r"[^\s:'\"(]*\.[A-Za-z]\w{0,9}")
+_ROW = re.compile(r"\s+(\d+):(\d+)\s+((?:error|warning|[✖⚠]|[A-Z]+\d+|[a-z-]+:)\s.*)")
+"""A problem below the name of its file, as ESLint prints it."""
+_SEVERITY = re.compile(r" ?(?:fatal )?(?:error|warning)\b")
+_REMARK = re.compile(
+    r"(?:\S[^:]*(?::\d+)*: |\S[^:]*:\d+:\d+ - )?(?:note|help|information)(?:\[\w+\])?:(?: |$)"
+)
+_CONTEXT = re.compile(
+    r"(?:In file included| +) from \S.*:\d+[,:]|In (?:\w+ )+[‘'].*,| +inlined from .*"  # noqa: RUF001
+    r"|\S[^:]*: (?:note: )?(?:In \w.*|At top level|At global scope):"
+    r"|(?P<path>\S[^:]*):(?P<line>\d+):(?P<column>\d+): {3}(?:(?:recursively )?required (?:from|by|for)"
+    r"|in .constexpr. expansion) .*"
+)
+"""What gcc and mypy print before a diagnostic."""
+_EXCERPT = re.compile(r"\s|\d+(?: |$)|\.\.\.")
 _ERROR_CODE = re.compile(r"\[[a-z-]+\]$")
 
-_PYTEST_START = re.compile(r"=+ test session starts =+")
-_PYTEST_SUMMARY = re.compile(r"=+ short test summary info =+")
-_PYTEST_END = re.compile(r"=* ?((?:\d+ \w+(?: \w+)?,? )+)in \d+\.\d+s\b.*")
-_PYTEST_PROGRESS = re.compile(r"[.FEsxX]+ +\[ *\d+%\]")
-_PYTEST_QUIET_END = re.compile(
-    rf"(?:FAILED|ERROR|-- Docs:) .*|{_PYTEST_SUMMARY.pattern}|{_PYTEST_PROGRESS.pattern}"
-)
-_PYTEST_FAILURE = re.compile(r"(?:FAILED|ERROR) ([^\[]+?(?:\[.*?\])?)(?: - (.*))?")
 
-
-def read_text(text: str, resolve: Resolve, *, is_stderr: bool = False) -> list[Problem]:
+def read_text(lines: Sequence[str], resolve: Resolve, *, is_stderr: bool = False) -> list[Problem]:
     """Return the problems in one stream of a finder.
 
     Raises:
-        UnreadableFinder: a problem is in a file that the repository does not have, or pytest does not name
-            its failures.
+        UnreadableFinder: a problem is in a file that the repository does not have, its path is ambiguous, or
+            pytest does not name its failures.
     """
-    lines = _lines(text)
-    if (end := _end_of_pytest(lines)) is None:
-        return list(_diagnostics(lines, resolve, is_stderr))
-    # The tracebacks, warnings and captured output of tests look like problems too.
-    start = next((at for at, line in enumerate(lines[:end]) if _PYTEST_START.fullmatch(line)), 0)
-    others = _diagnostics([*lines[:start], *lines[end + 1 :]], resolve, is_stderr)
-    return [*_failed_tests(lines[start : end + 1], resolve), *others]
+    if (span := pytest_span(lines)) is None:
+        return _Diagnostics(lines, resolve, is_stderr).read()
+    others = _Diagnostics([*lines[: span.start], *lines[span.stop :]], resolve, is_stderr)
+    return [*failed_tests(lines[span], resolve), *others.read()]
 
 
-def is_pytest(text: str) -> bool:
-    return _end_of_pytest(_lines(text)) is not None
+class _Diagnostics:
+    """Groups lines into diagnostics: context, the problem's own line, then excerpts and remarks."""
 
+    def __init__(self, lines: Sequence[str], resolve: Resolve, is_stderr: bool) -> None:
+        self._lines, self._resolve, self._is_stderr = lines, resolve, is_stderr
+        self._problems: list[tuple[Problem, list[str]]] = []
+        self._context: list[str] = []
+        self._heading = ""
+        self._open: str | None = None
+        """The first line of the latest problem, while its notes may follow."""
 
-def _lines(text: str) -> list[str]:
-    return [line[:MAX_LINE_CHARS].rstrip() for line in text.replace("\0", "\n").split("\n")]
+    def read(self) -> list[Problem]:
+        at = 0
+        while at < len(self._lines):
+            line, after = _unwrap(self._lines, at)
+            self._take(line, "".join(self._lines[at - 1 : at]), "".join(self._lines[after : after + 1]))
+            at = after
+        return [replace(problem, notes="\n".join(notes)) for problem, notes in self._problems]
 
+    def _take(self, line: str, previous: str, following: str) -> None:
+        if _CONTEXT.fullmatch(line):
+            self._context.append(line)
+        elif _REMARK.match(line.lstrip()):
+            self._note(line, *self._take_context())
+        elif self._is_heading(line, following):
+            self._heading, self._open = line.removesuffix(":"), None
+        elif problem := self._read_problem(line, previous):
+            self._problems.append((problem, self._take_context()))
+            self._open = "" if _ARROW.fullmatch(line) else line
+        elif self._context and _EXCERPT.match(line):
+            self._context.append(line)
+        # Only `tsc --pretty` goes on after an empty line.
+        elif self._open is not None and (_EXCERPT.match(line) if line else " - error TS" in self._open):
+            self._note(line)
+        else:
+            self._open = None
 
-def _end_of_pytest(lines: Sequence[str]) -> int | None:
-    def last(pattern: re.Pattern[str]) -> int:
-        return next((at for at in reversed(range(len(lines))) if pattern.fullmatch(lines[at])), -1)
+    def _take_context(self) -> list[str]:
+        context, self._context = self._context, []
+        return context
 
-    if (end := last(_PYTEST_END)) > (summary := last(_PYTEST_SUMMARY)):
-        return end
-    # With -qq, as from one -q in the settings and one in the command, pytest prints no counts.
-    return last(_PYTEST_QUIET_END) if summary >= 0 or last(_PYTEST_PROGRESS) >= 0 else None
+    def _note(self, line: str, *context: str) -> None:
+        if self._problems:
+            self._problems[-1][1].extend((*context, line))
 
+    def _is_heading(self, line: str, following: str) -> bool:
+        if not line[:1].strip() or _ARROW.fullmatch(line):
+            return False
+        if _ROW.fullmatch(following):
+            return not _LOCATED[0].fullmatch(line)
+        names_same_file = following[:1].isspace() and following.lstrip().startswith((f"{line}:", f"{line}("))
+        return names_same_file or bool(_ARROW.fullmatch(following))
 
-def _failed_tests(lines: Sequence[str], resolve: Resolve) -> list[Problem]:
-    start = next((at for at, line in enumerate(lines) if _PYTEST_SUMMARY.fullmatch(line)), len(lines))
-    problems = []
-    for listed in filter(None, map(_PYTEST_FAILURE.fullmatch, lines[start:])):
-        path, _, test = listed[1].partition("::")
-        problems.append(Problem(resolve(path), 0, test or f"pytest can't collect {path}", listed[2] or ""))
-    has_failed = re.search(r"\d (?:failed|error)", lines[-1]) or any(
-        _PYTEST_PROGRESS.fullmatch(line) and re.search("[FE]", line) for line in lines
-    )
-    if has_failed and not problems:
-        raise UnreadableFinder("pytest does not name the tests that failed", "Run it with -rfE")
-    return problems
-
-
-def _diagnostics(lines: Sequence[str], resolve: Resolve, is_stderr: bool) -> Iterator[Problem]:
-    heading = ""
-    for at, line in enumerate(lines):
+    def _read_problem(self, line: str, previous: str) -> Problem | None:
         if arrow := _ARROW.fullmatch(line):
-            if at and not _REMARK.match(f" {lines[at - 1]}"):
-                yield Problem(
-                    require_file(arrow[1], resolve), int(arrow[2]), lines[at - 1].replace(" [*]", "")
-                )
-        elif heading and (arrow := _STYLISH_ROW.fullmatch(line)):
-            yield Problem(require_file(heading, resolve), int(arrow[1]), arrow[2])
-        elif line[:1].strip():
-            if _STYLISH_ROW.fullmatch("".join(lines[at + 1 : at + 2])):
-                heading = line
-            elif problem := _read_line(_unwrap(lines, at), resolve, is_stderr):
-                yield problem
+            if _REMARK.match(previous):
+                return None
+            text = "" if _ARROW.fullmatch(previous) else previous
+            return self._at(arrow[1], arrow[2], arrow[3], text.replace(" [*]", ""))
+        if self._heading and (row := _ROW.fullmatch(line)):
+            return self._at(self._heading, row[1], row[2], row[3].replace(" [*]", ""))
+        located = [match for pattern in _LOCATED if (match := pattern.fullmatch(line.lstrip()))]
+        if self._open is not None and _indent(line) > _indent(self._open):
+            # Without a severity, this is a related place of the problem above.
+            return self._read_located([match for match in located if _SEVERITY.match(match[4])], line)
+        if any(match[2] == "0" and not match[4] for match in located):  # grep -c
+            return None
+        if not any(self._resolve(match[1]) for match in located) and (bare := self._read_unlocated(line)):
+            return bare
+        return self._read_located(located, line)
 
+    def _read_located(self, located: Sequence[re.Match[str]], line: str) -> Problem | None:
+        for match in located:
+            if self._resolve(match[1]):
+                return self._at(*match.groups())
+        for match in (match for match in located if FILE_NAME.fullmatch(match[1])):
+            # An error in a library's template belongs to the line that instantiates it.
+            for user in filter(None, map(_CONTEXT.fullmatch, self._context)):
+                if user["path"] and self._resolve(user["path"]):
+                    self._context.append(line)
+                    return self._at(user["path"], user["line"], user["column"], match[4])
+            # On stderr and in indented lines, programs also log, and warn about their own source.
+            if not (self._is_stderr or _indent(line)) or (match[3] and _SEVERITY.match(match[4])):
+                require_file(match[1], self._resolve)
+        return None
 
-def _unwrap(lines: Sequence[str], at: int) -> str:
-    """Join a message that `mypy --pretty` has wrapped, since the breaks move with the line's number."""
-    if ": error: " not in lines[at] or _ERROR_CODE.search(lines[at]):
-        return lines[at]
-    for last in islice(range(at + 1, len(lines)), _MAX_WRAPPED_LINES):
-        if not lines[last][:1].strip() or _LOCATED[0].fullmatch(lines[last]):
-            break
-        if _ERROR_CODE.search(lines[last]):
-            return " ".join(lines[at : last + 1])
-    return lines[at]
-
-
-def _read_line(line: str, resolve: Resolve, is_stderr: bool) -> Problem | None:
-    located = [match for pattern in _LOCATED if (match := pattern.fullmatch(line))]
-    for match in located:
-        if path := resolve(match[1]):
-            is_zero_count = match[2] == "0" and not match[3]  # grep -c
+    def _read_unlocated(self, line: str) -> Problem | None:
+        if (match := _WITHOUT_LINE.fullmatch(line.lstrip())) and (path := self._resolve(match[1])):
             return (
-                None if is_zero_count or _REMARK.match(match[3]) else Problem(path, int(match[2]), match[3])
+                Problem(path, 0, match[2]) if not self._is_stderr or match[2].startswith(" error") else None
             )
-    if (match := _WITHOUT_LINE.fullmatch(line)) and (path := resolve(match[1])):
-        is_problem = match[2].startswith(" error") if is_stderr else not _REMARK.match(match[2])
-        return Problem(path, 0, match[2]) if is_problem else None
-    if (match := _BARE.fullmatch(line)) and (path := resolve(match[1])):
-        return Problem(path)
-    # On stderr, programs also log, and warn about their own source.
-    for match in () if is_stderr else located:
-        if _FILE_NAME.fullmatch(match[1]) and not _REMARK.match(match[3]):
-            require_file(match[1], resolve)
-    return None
+        match = _BARE.fullmatch(line if self._is_stderr else line.lstrip())
+        return Problem(path) if match and (path := self._resolve(match[1])) else None
+
+    def _at(self, printed: str, line: str, column: str | None, text: str) -> Problem:
+        return Problem(require_file(printed, self._resolve), int(line), text, column=int(column or 0))
 
 
-def require_file(printed: str, resolve: Resolve) -> str:
-    """Return the file of a problem. No agent can fix one elsewhere, and to drop it would fake a success."""
-    if path := resolve(printed):
-        return path
-    reason = f"it lists a problem in {printed[:200]!r}, which is not a file of the repository"
-    raise UnreadableFinder(reason, "Correct the path, or exclude ignored and generated files")
+def _indent(line: str) -> int:
+    return len(line) - len(line.lstrip())
+
+
+def _unwrap(lines: Sequence[str], at: int) -> tuple[str, int]:
+    """Return a line and the position of the next one.
+
+    A message that `mypy --pretty` has wrapped is joined, since the breaks move with the line's number.
+    """
+    if ": error: " in f"{lines[at]} " and not _ERROR_CODE.search(lines[at]):
+        for last in islice(range(at + 1, len(lines)), _MAX_WRAPPED_LINES):
+            if not lines[last][:1].strip() or any(pattern.fullmatch(lines[last]) for pattern in _LOCATED):
+                break
+            if _ERROR_CODE.search(lines[last]):
+                return " ".join(lines[at : last + 1]), last + 1
+    return lines[at], at + 1

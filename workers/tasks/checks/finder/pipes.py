@@ -1,0 +1,79 @@
+"""Rewrites a finder's command so that it records each stage of its pipes.
+
+A pipe has the status and the output of its last command only, and /bin/sh need not know `pipefail`. That
+option would not do anyway: a linter fails if it finds problems, so its output must explain its status.
+"""
+
+import re
+from typing import NamedTuple
+
+_QUOTED = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|`[^`]*`|\\.|\$\{[^}]*\}|\$\(\(.*?\)\)|[<>][&|]""", re.S)
+_COMMENT_OR_QUOTED = re.compile(rf"(?P<comment>(?<!\S)#[^\n]*)|{_QUOTED.pattern}", re.S)
+_TOKEN = re.compile(r"&&|\|\||[|;&()\n]|[^\s|;&()]+")
+_UNTRACEABLE = re.compile(r"<<|\bcase\s+\S+\s+in\s|\|&")
+_OPENING = frozenset({"{", "if", "for", "while", "until"})
+_CLOSING = frozenset({"}", "fi", "done"})
+_LEADING = frozenset({"then", "else", "elif", "do", "!"})
+_SEPARATORS = frozenset({"&&", "||", ";", "&", "\n"})
+
+
+class Stage(NamedTuple):
+    """A command that has written into a pipe."""
+
+    command: str
+    status: int
+    """The highest one, if it has run several times."""
+    output: str
+
+
+class TracedCommand(NamedTuple):
+    """A command whose stage N appends its output to `$convoy_pipe.N`, and its status to `….N.status`."""
+
+    line: str
+    stages: list[str]
+
+
+def without_quotes(command: str) -> str:
+    """Mask all that the shell does not take for an operator or keyword. Positions stay the same."""
+    return _COMMENT_OR_QUOTED.sub(lambda match: (" " if match["comment"] else "x") * len(match[0]), command)
+
+
+def trace_pipes(command: str) -> TracedCommand:
+    spans, insertions = _stage_spans(without_quotes(command)), []
+    for number, (start, end) in enumerate(spans):
+        record = f'"$convoy_pipe.{number}"'
+        # At one position, an outer stage opens before an inner one.
+        insertions.append((start, -end, f"( trap 'echo $? >>{record}.status' EXIT; "))
+        insertions.append((end, 0, f") | tee -a {record} "))
+    line = command
+    for position, _, text in sorted(insertions, reverse=True):
+        line = line[:position] + text + line[position:]
+    return TracedCommand(line, [command[start:end].strip() for start, end in spans])
+
+
+def _stage_spans(command: str) -> list[tuple[int, int]]:
+    """Return where each command before a `|` starts and ends; nothing for syntax that is not known here."""
+    if _UNTRACEABLE.search(command):
+        return []
+    spans = []
+    starts: list[int | None] = [None]  # of the current command, at each level of nesting
+    for token in _TOKEN.finditer(command):
+        word, start = token[0], starts[-1]
+        if word == "|":
+            if start is None:
+                return []
+            spans.append((start, token.start()))
+            starts[-1] = None
+        elif word in _SEPARATORS or (start is None and word in _LEADING):
+            starts[-1] = None
+        elif word == ")" or (start is None and word in _CLOSING):
+            starts.pop()
+            if not starts:
+                return []
+            if command.endswith("()", 0, token.end()):  # the body of a function follows
+                starts[-1] = None
+        else:
+            starts[-1] = token.start() if start is None else start
+            if word == "(" or (start is None and word in _OPENING):
+                starts.append(None)
+    return spans if len(starts) == 1 else []

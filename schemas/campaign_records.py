@@ -56,6 +56,8 @@ class Share(_Record, frozen=True, kw_only=True):
     """See `ShareAttempt.keys`."""
     equal: int = 0
     """The number of problems with one message, if the task is to find their cause. It gets only examples."""
+    command: str = ""
+    """Lists the problems again, from the top of the repository."""
     attempt: int = 1
     follows: str = ""
     """The id of the last task that has failed on these problems."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from math import ceil
 
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
-from codeconvoy.schemas.job.campaign.progress import CountPoint, Pilot, agents_of
+from codeconvoy.schemas.job.campaign.progress import CountPoint, Miscount, Pilot, agents_of
 from codeconvoy.schemas.job.campaign.task_goal import why_unfixed
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
@@ -56,6 +56,7 @@ class CampaignView:
     resisted: Sequence[Resisted]
     """The first of those."""
     silenced: Sequence[Silenced]
+    miscount: Miscount | None = None
 
     @property
     def is_counted(self) -> bool:
@@ -89,6 +90,7 @@ def campaign_of(job: JobState) -> CampaignView | None:
         usd_per_problem=price,
         forecast=forecast,
         resisting=campaign.resisting,
+        miscount=campaign.miscount,
         resisted=[
             Resisted(example.problem, example.task_id, why_unfixed(job.tasks[example.task_id]))
             for example in campaign.examples

@@ -47,6 +47,8 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
             JobStatus.PARTIAL,
             "the finder lists them on the branch, though its run before did not",
         )
+    if campaign.miscount:
+        reason = "; ".join(filter(None, (reason, str(campaign.miscount))))
     retry = step.spec.retry
     earlier = f"silenced in {count_of(retry.silenced, 'place')} before this retry" * bool(retry.silenced)
     if not campaign.start and not campaign.left:

@@ -31,6 +31,16 @@ class CountPoint(msgspec.Struct, frozen=True, array_like=True, gc=False):
     left: int
 
 
+class Miscount(msgspec.Struct, frozen=True, gc=False):
+    """The total that a finder has printed, and the other number of problems that were read."""
+
+    own_total: int
+    count: int
+
+    def __str__(self) -> str:
+        return f"the finder's own total was {self.own_total:,} when {self.count:,} were read from its output"
+
+
 class OpenShare(Part, frozen=True, kw_only=True):
     """A campaign's task whose unit has not ended."""
 
@@ -49,6 +59,8 @@ class Campaign(Part, frozen=True, kw_only=True):
     """The first problems of the latest count, beginning with those on which tasks have failed."""
     resisting: int = 0
     """The number of problems of the latest count on which tasks have failed."""
+    miscount: Miscount | None = None
+    """The latest run in which the finder's own total differed from the count."""
     has_more: bool = True
     """The latest run of the finder has left problems that could be handed out."""
 

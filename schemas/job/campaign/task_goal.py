@@ -1,10 +1,16 @@
 """Words the goal of a campaign's task. Its first line is also the title of the task's commit."""
 
+from textwrap import indent
+
 from codeconvoy.schemas.campaign_records import Share
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Worked
+
+_LIST_AGAIN = (
+    "To list them again, run this from the top of the repository. It also lists the problems of other tasks."
+)
 
 
 def count_of(number: int, noun: str = "problem") -> str:
@@ -37,6 +43,8 @@ def goal_of(spec: JobSpec, share: Share, earlier: TaskState | None) -> str:
     else:
         heading = f"Fix these problems, which `{spec.until}` reports:"
     listed = "\n".join((heading, *(f"- {problem.diagnostic}" for problem in share.problems)))
+    if share.command:
+        listed += f"\n\n{_LIST_AGAIN}\n\n{indent(share.command.strip(), '    ')}"
     failure = f"An earlier attempt has failed: {why_unfixed(earlier)[:MAX_CAUSE_CHARS]}" if earlier else ""
     return "\n\n".join(filter(None, (title_of(share), spec.goal.strip(), listed, failure)))
 

@@ -14,6 +14,7 @@ from codeconvoy.schemas.job.campaign.finder import finder_of
 from codeconvoy.schemas.job.campaign.progress import (
     Campaign,
     CountPoint,
+    Miscount,
     OpenShare,
     Pilot,
     agents_of,
@@ -93,6 +94,7 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
         campaign=campaign.updated(
             finding="",
             curve=with_point(campaign.curve, CountPoint(step.timestamp, found.count)),
+            miscount=campaign.miscount if found.own_total is None else Miscount(found.own_total, found.count),
             examples=found.examples,
             resisting=found.resisting,
             # A worker that reports more work and hands out none would be asked for ever.

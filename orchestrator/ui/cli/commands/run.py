@@ -148,13 +148,14 @@ def _show_survey(job_preview: Preview, output: Output) -> None:
             for share in surveyed.shares
         ]
         values = {"repository": spec.repository, "commit": job_preview.commit, "workspace": spec.workspace}
-        print_json(
-            {**values, "problems": surveyed.problems, "is_partial": surveyed.is_partial, "tasks": tasks}
-        )
+        doubts = {"is_partial": surveyed.is_partial, "own_total": surveyed.own_total}
+        print_json({**values, "problems": surveyed.problems, **doubts, "tasks": tasks})
         return
     console, files = stdout(), {problem.path for problem in surveyed.problems}
     console.print(plain(f"repository  {spec.repository} at {job_preview.commit[:12]}"))
     hidden = "; the finder has stopped early, and may hide more" if surveyed.is_partial else ""
+    if surveyed.own_total is not None:
+        hidden += f"; the finder's own total is {surveyed.own_total:,}"
     console.print(f"problems    {len(surveyed.problems):,}, in {counted(len(files), 'file')}{hidden}")
     _show_some(console, [plain(str(problem)) for problem in surveyed.problems])
     has_equal = any(share.equal for share in surveyed.shares)

@@ -31,6 +31,8 @@ def outlook(campaign: CampaignView) -> list[str]:
         parts.append(f"{campaign.resisting:,} resisting")
     if silenced := campaign.silenced_count:
         parts.append(f"{silenced:,} silenced")
+    if campaign.miscount:
+        parts.append(str(campaign.miscount))
     return parts
 
 

@@ -31,7 +31,7 @@ class Census:
 
     def __init__(self, listing: ProblemList) -> None:
         self.is_partial, self.may_be_chain = listing.is_partial, listing.may_be_chain
-        self.own_total, self.unfiltered = listing.own_total, listing.unfiltered
+        self.command, self.own_total, self.unfiltered = listing.command, listing.own_total, listing.unfiltered
         self.problems: list[Counted] = []
         """The problems, sorted by path and line."""
         self.counts = Counter[int]()

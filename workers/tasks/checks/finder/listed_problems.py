@@ -6,6 +6,7 @@ problems are read from the output, and an empty list counts only if the run show
 
 import posixpath
 import re
+import shlex
 from collections.abc import Collection, Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -34,7 +35,7 @@ _FORMATS = "Make it print 'path:line: text', paths, SARIF or JUnit, and nothing 
 _NO_MATCH = (1, 123)
 """The status of a search without a match, and that of xargs after one."""
 _SEARCH = re.compile(r"(?:^|[\s|;&(/])(?:[efzu]?grep|rg|ag|ack|ast-grep)\s[^;&]*$")
-_LAST_SEARCH = re.compile(r"^[^!]*(?<!\|)\|\s*(?:[ef]?grep|rg)(\s[^|;&)]*)$")
+_LAST_SEARCH = re.compile(r"^[^!]*(?<!\|)\|\s*(?:[ef]?grep|rg)(\s[^|;&)\n]*)$")
 _INVERTED = re.compile(r"\s(?:-[a-zA-Z]*v|--invert-match)")
 _TASK_RUNNER = re.compile(
     r"(?:cd \S+ && )?(?:make|npm|pnpm|yarn|bun|(?:npx )?turbo|just|task|tox|nox|mvn|\S*gradlew?)\b[^|;]*"
@@ -82,7 +83,8 @@ _STOPPED_EARLY = re.compile(
 _SKIPS_FILE = re.compile(r"(?:error )?Parsing error|invalid-syntax|E999 |E0001: ")
 """The syntax errors of tools that still check all other files."""
 _SYNTAX_ERROR = re.compile(
-    rf"{_SKIPS_FILE.pattern}|error TS1(?:[01]\d\d: .*(?:expected|Unterminated|Invalid char)|43[4-9]|38[12]|700[28])"
+    rf"{_SKIPS_FILE.pattern}|error TS1[01]\d\d: .*(?:expected|Unterminated|Invalid character)"
+    r"|error TS(?:143[4-9]|138[12]|1700[28]): "
     r"|pytest can't collect |error: .* \[syntax\]$"
     r"|error: (?:expected (?:one of|item|expression|identifier|`)|this file contains an unclosed delimiter"
     r"|(?:unexpected|mismatched) closing delimiter)|syntax error: |expected .*, found '"
@@ -123,6 +125,8 @@ class ProblemList:
     """The total that the finder has printed, if it differs from the number of problems."""
     unfiltered: Sequence[Problem] = ()
     """What the tools in its pipes have listed."""
+    command: str = ""
+    """Lists the problems again, from the top of the repository."""
 
 
 def is_syntax_error(problem: Problem) -> bool:
@@ -179,6 +183,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
         may_be_chain=bool(_CHAIN.search(command) or _TASK_RUNNER.fullmatch(command)),
         own_total=own_total,
         unfiltered=unfiltered,
+        command=f"cd {shlex.quote(run.directory)}\n" * bool(run.directory) + run.command,
     )
 
 

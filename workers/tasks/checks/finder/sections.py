@@ -16,7 +16,7 @@ _PNPM_PREFIX = re.compile(r"(\S+) \S+[:$](?: |$)")
 _TURBO_PREFIX = re.compile(r"([^\s:]+):\S+:(?: |$)")
 _NPM_HEADING = re.compile(r"> (?:(\S+)@\S* \S+(?: /.*)?|\S+)")
 """A package without a version is not named."""
-_MAKE_HEADING = re.compile(r"\w*make(?:\[\d+\])?: (Entering|Leaving) directory [`'‘](.*)['’]")  # noqa: RUF001
+_MAKE_HEADING = re.compile(r"\w*make(?:\[\d+\])?: (Entering|Leaving) directory [`'‘](.*)['’]")
 
 
 class Section(NamedTuple):

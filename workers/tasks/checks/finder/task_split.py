@@ -11,6 +11,7 @@ from itertools import chain, groupby, islice
 from math import ceil
 
 import msgspec
+from msgspec.structs import replace
 
 from codeconvoy.schemas.campaign_records import Demand, LeftProblem, Share, ShareAttempt
 from codeconvoy.schemas.results import Found
@@ -35,7 +36,7 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
     failed = _latest_attempts(demand)
     shares, remaining, room = list[Share](), share_out(census, demand), MAX_SHARES_BYTES
     while len(shares) < demand.tasks and room > 0 and (share := next(remaining, None)):
-        shares.append(share)
+        shares.append(share := replace(share, command=census.command))
         room -= len(msgspec.msgpack.encode(share))
     resisting = [
         (listed.problem, failed[listed.key].task_id) for listed in census.problems if listed.key in failed
@@ -45,6 +46,7 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
     return Found(
         snapshot=snapshot,
         count=len(census),
+        own_total=census.own_total,
         shares=tuple(shares),
         stop=census.digest if census.is_partial else 0,
         has_more=next(remaining, None) is not None,

@@ -32,13 +32,15 @@ _REMARK = re.compile(
     r"(?:\S[^:]*(?::\d+)*: |\S[^:]*:\d+:\d+ - )?(?:note|help|information)(?:\[\w+\])?:(?: |$)"
 )
 _CONTEXT = re.compile(
-    r"(?:In file included| +) from \S.*:\d+[,:]|In (?:\w+ )+[‘'].*,| +inlined from .*"  # noqa: RUF001
+    r"(?:In file included| +) from \S.*:\d+[,:]|In (?:\w+ )+[‘'].*,| +inlined from .*"
     r"|\S[^:]*: (?:note: )?(?:In \w.*|At top level|At global scope):"
     r"|(?P<path>\S[^:]*):(?P<line>\d+):(?P<column>\d+): {3}(?:(?:recursively )?required (?:from|by|for)"
     r"|in .constexpr. expansion) .*"
 )
 """What gcc and mypy print before a diagnostic."""
-_EXCERPT = re.compile(r"\s|\d+(?: |$)|\.\.\.")
+_EXCERPT = re.compile(r"\s|\d+ +[-+~|](?: |$)|\.\.\.")
+_TSC_EXCERPT = re.compile(r"\s|\d+(?: |$)|\.\.\.|$")
+"""With `--pretty`, which has no bar after the number, and empty lines inside a diagnostic."""
 _ERROR_CODE = re.compile(r"\[[a-z-]+\]$")
 
 
@@ -86,8 +88,9 @@ class _Diagnostics:
             self._open = "" if _ARROW.fullmatch(line) else line
         elif self._context and _EXCERPT.match(line):
             self._context.append(line)
-        # Only `tsc --pretty` goes on after an empty line.
-        elif self._open is not None and (_EXCERPT.match(line) if line else " - error TS" in self._open):
+        elif self._open is not None and (_TSC_EXCERPT if " - error TS" in self._open else _EXCERPT).match(
+            line
+        ):
             self._note(line)
         else:
             self._open = None

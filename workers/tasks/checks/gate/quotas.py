@@ -7,6 +7,7 @@ its quota. That change is sent back only when it is the first, so that no unland
 import asyncio
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -18,8 +19,9 @@ from codeconvoy.schemas.gate_records import CheckFailed
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.tasks.checks.finder import early_stops
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.runner import Finders
 from codeconvoy.workers.tasks.checks.finder.verdicts import (
@@ -70,6 +72,7 @@ class QuotaRule:
                 isinstance(before, Census)
                 and isinstance(after, Census)
                 and await asyncio.to_thread(all_fix_their_own, before, after, [*map(_change_of, items)])
+                and await self._hidden_stop(stack, low, high, quota.finder, before, after) is None
             ):
                 return Screened(high)
         middle = (low + high) // 2
@@ -85,7 +88,7 @@ class QuotaRule:
         after = await self._count(stack, position + 1, finder, tries=2)
         if isinstance(after, UnreadableFinder):
             miss: Miss | None = Miss(f"the finder fails with this change: {after.reason}")
-        else:
+        elif (miss := await self._hidden_stop(stack, position, position + 1, finder, before, after)) is None:
             change = _change_of(item)._replace(written=await self._written(stack, position))
             miss = await asyncio.to_thread(judge_change, before, after, change)
         return (
@@ -96,16 +99,42 @@ class QuotaRule:
         head = await self.snapshots.read(stack.head.name, stack.head.changes)
         return await asyncio.to_thread(written_lines, stack, position, head.contents.read)
 
+    async def _hidden_stop(
+        self, stack: Stack, low: int, high: int, finder: Finder, before: Census, after: Census
+    ) -> Miss | None:
+        """Return why problems may have vanished with these proposals only because the finder stops early."""
+        paths = {path for item in stack.items[low:high] for path, _, _ in item.changed}
+        if not await asyncio.to_thread(early_stops.needs_proof, before, after, paths):
+            return None
+        if stops := early_stops.filtered_stops(before, after, paths):
+            return Miss(
+                "with this change the finder's tool lists only these problems, so it may stop at them:", stops
+            )
+        if not (sources := [*filter(early_stops.is_source_code, paths)]):
+            return None
+        old, new = await self._tree(stack, low), await self._tree(stack, high)
+        for path in await asyncio.to_thread(early_stops.broken_files, old, new, sources):
+            if await early_stops.hides_syntax_errors(partial(self._run, stack, finder), new, after, path):
+                return Miss(f"with this change {path} has a syntax error, which the finder does not report")
+        return None
+
+    async def _tree(self, stack: Stack, prefix: int) -> SnapshotTree:
+        head = await self.snapshots.read(stack.head.name, stack.head.changes)
+        return await asyncio.to_thread(with_prefix, head, stack, prefix)
+
     async def _count(
         self, stack: Stack, prefix: int, finder: Finder, tries: int = 1
     ) -> Census | UnreadableFinder:
-        head = await self.snapshots.read(stack.head.name, stack.head.changes)
-        tree = await asyncio.to_thread(with_prefix, head, stack, prefix)
+        return await self._run(stack, finder, await self._tree(stack, prefix), tries)
+
+    async def _run(
+        self, stack: Stack, finder: Finder, tree: SnapshotTree, tries: int = 1
+    ) -> Census | UnreadableFinder:
         assert stack.head.base.gate is not None, "only a workspace with a gate has a stack"
         try:
             return await self.finders.count(finder, tree, stack.head.base.gate.seconds, CommandLog())
         except UnreadableFinder as error:
-            return error if tries == 1 else await self._count(stack, prefix, finder, tries - 1)
+            return error if tries == 1 else await self._run(stack, finder, tree, tries - 1)
 
     def _returned(self, stack: Stack, item: Stacked, miss: Miss) -> ProposalRecord:
         if miss.is_obsolete:  # without edits it lands as no change, which ends its task

@@ -203,7 +203,9 @@ def test_git_grep_with_unusual_names_and_long_lines(tmp_path):
     command = "git init -q && git add . && git grep -n x"
     stdout = subprocess.check_output(command, shell=True, cwd=tmp_path, text=True)
     listing = read_listing(FinderRun(command=command, status=0, stdout=stdout), names)
-    assert listing.problems == [Problem(name, 1, "x" * MAX_PROBLEM_CHARS) for name in names]
+    assert [problem.identity for problem in listing.problems] == [
+        (name, "x" * MAX_PROBLEM_CHARS) for name in names
+    ]
 
 
 def test_pytest_without_its_last_line():

@@ -1,0 +1,76 @@
+"""Tells a finder that a change has stopped from one that has nothing left to list.
+
+One fix of a common cause removes problems from files that it does not touch. So does a syntax error that
+stops the tool, if a filter drops its message.
+"""
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterable
+
+from codeconvoy.schemas.errors import UnreadableFinder
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.merge.duplicate_names import compiled_language, format_of
+from codeconvoy.workers.merge.structural.languages import SYNTAXES
+from codeconvoy.workers.merge.structural.syntax import parse
+from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
+from codeconvoy.workers.tasks.checks.finder.census import Census
+
+Count = Callable[[SnapshotTree], Awaitable[Census | UnreadableFinder]]
+
+_SYNTAX_ERROR = b"\n)(}{\n"
+
+
+def needs_proof(before: Census, after: Census, changed: Collection[str]) -> bool:
+    """Return whether a change leaves no problem, or removes some from files that it does not touch."""
+    gone = _identities(before) - _identities(after)
+    return bool(gone) and (not after.problems or any(path not in changed for path, _ in gone))
+
+
+def filtered_stops(before: Census, after: Census, changed: Collection[str]) -> list[Problem]:
+    """Return the new problems of a pipe's tool, if these have taken the place of all in other files."""
+    if all(problem.path in changed for problem in before.unfiltered) or any(
+        problem.path not in changed for problem in after.unfiltered
+    ):
+        return []
+    known = {problem.identity for problem in (*before.unfiltered, *_listed(after))}
+    return [problem for problem in after.unfiltered if problem.identity not in known]
+
+
+def is_source_code(path: str) -> bool:
+    return bool(compiled_language(path)) or format_of(path) == "python"
+
+
+def broken_files(old: SnapshotTree, new: SnapshotTree, paths: Iterable[str]) -> list[str]:
+    """Return the source files that seem to have a new syntax error. This blocks."""
+    return [path for path in sorted(paths) if not _parses(new, path) and _parses(old, path)]
+
+
+async def hides_syntax_errors(count: Count, tree: SnapshotTree, census: Census, path: str) -> bool:
+    """Return whether a finder, such as a script with a filter, does not react to a syntax error in a file.
+
+    If it does, it has the last word on that file: our parsers don't know every version of a language.
+    """
+    probed = await count(tree.with_file(path, tree.contents.read(tree.files[path].blob) + _SYNTAX_ERROR))
+    return isinstance(probed, Census) and _identities(probed) == _identities(census)
+
+
+def _parses(tree: SnapshotTree, path: str) -> bool:
+    if (entry := tree.files.get(path)) is None:
+        return True
+    content = tree.contents.read(entry.blob)
+    if language := compiled_language(path):
+        return parse(SYNTAXES[language], content) is not None
+    try:
+        python_tree(content)
+    except NOT_PYTHON:
+        return False
+    return True
+
+
+def _listed(census: Census) -> Iterable[Problem]:
+    return (listed.problem for listed in census.problems)
+
+
+def _identities(census: Census) -> Counter[tuple[str, str]]:
+    return Counter(problem.identity for problem in (*_listed(census), *census.unfiltered))

@@ -151,6 +151,22 @@ def test_a_finder_that_crashes_starts_no_agent_and_is_no_success(fleet, tmp_path
     assert "no-such-linter: not found" in ended["reason"]
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("finder", ["sh check | grep old", "sh filtered"])
+@pytest.mark.parametrize(("edit", "status"), [("(", "partial"), ("fine = 1", "succeeded")])
+def test_problems_may_vanish_by_a_common_cause_but_not_by_a_stop(fleet, tmp_path, finder, edit, status):
+    files = {
+        **texts(2),
+        "base.py": b"",
+        "check": b"grep -q '(' base.py && echo 'base.py:1: unclear' && exit 1\n"
+        b"grep -q fine base.py || ! grep -n old *.txt\n",
+        "filtered": b"sh check | grep old || true\n",
+    }
+    repo = repository(tmp_path / "stop", files)
+    ended = fleet.run_job(campaign(repo, f"Renew\nFIRST echo '{edit}' > base.py", finder, max_rounds=1))
+    assert (ended["status"], ended["campaign"]["left"]) == (status, 40 * (status == "partial"))
+
+
 def test_a_dry_run_reads_a_report_that_the_finder_writes_in_its_folder(fleet, tmp_path):
     repo = repository(tmp_path / "dry", {"app/m.py": b"v = 'x'\nw = 'y'\n"})
     job = campaign(repo, "Quote", f"{RUFF} --output-format=sarif -o found.sarif", directory="app")

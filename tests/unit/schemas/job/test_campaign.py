@@ -30,6 +30,9 @@ from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import EditWork, FindWork, ImportWork
 from codeconvoy.workers.runtime.projection.job_layout import dump
+from codeconvoy.workers.tasks.checks.finder.census import Census
+from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
+from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import JobWorld, cast
 
@@ -40,6 +43,16 @@ def test_it_succeeds_after_a_fresh_count_of_what_was_published():
     world.ended(JobStatus.SUCCEEDED, "0 of 120 problems left")
     assert world.queue[-1].work.published == world.state.published.change == 6
     assert [point.left for point in world.state.campaign.curve] == [120, 100, 80, 60, 40, 20, 0]
+
+
+def test_a_total_that_differs_from_the_count_is_reported_to_the_end():
+    world = CampaignWorld(problems_in(1, 2))
+    task, work = world.one(FindWork)
+    census = Census(ProblemList(world.problems, own_total=5))
+    world.answer(task, result=answer_demand(census, work.demand, 0))
+    assert campaign_of(world.state).miscount.own_total == 5
+    world.play(world.fixes)
+    world.ended(JobStatus.SUCCEEDED, "the finder's own total was 5 when 2 were read from its output")
 
 
 def test_nothing_to_do_is_a_success_without_an_agent():

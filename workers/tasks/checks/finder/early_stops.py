@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.merge.duplicate_names import compiled_language, format_of
+from codeconvoy.workers.merge.duplicate_names import format_of
 from codeconvoy.workers.merge.structural.languages import SYNTAXES
 from codeconvoy.workers.merge.structural.syntax import parse
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
@@ -37,13 +37,20 @@ def filtered_stops(before: Census, after: Census, changed: Collection[str]) -> l
     return [problem for problem in after.unfiltered if problem.identity not in known]
 
 
-def is_source_code(path: str) -> bool:
-    return bool(compiled_language(path)) or format_of(path) == "python"
+def has_parser(path: str) -> bool:
+    return format_of(path) in SYNTAXES
 
 
 def broken_files(old: SnapshotTree, new: SnapshotTree, paths: Iterable[str]) -> list[str]:
-    """Return the source files that seem to have a new syntax error. This blocks."""
-    return [path for path in sorted(paths) if not _parses(new, path) and _parses(old, path)]
+    """Return the files that seem to have a new syntax error. This blocks."""
+
+    def was_sound(path: str) -> bool:
+        # A new file of data may be a template or a fixture.
+        return _parses(old, path) if path in old.files else not SYNTAXES[format_of(path)].is_data
+
+    return [
+        path for path in sorted(paths) if path in new.files and not _parses(new, path) and was_sound(path)
+    ]
 
 
 async def hides_syntax_errors(count: Count, tree: SnapshotTree, census: Census, path: str) -> bool:
@@ -56,10 +63,8 @@ async def hides_syntax_errors(count: Count, tree: SnapshotTree, census: Census, 
 
 
 def _parses(tree: SnapshotTree, path: str) -> bool:
-    if (entry := tree.files.get(path)) is None:
-        return True
-    content = tree.contents.read(entry.blob)
-    if language := compiled_language(path):
+    content = tree.contents.read(tree.files[path].blob)
+    if (language := format_of(path)) != "python":
         return parse(SYNTAXES[language], content) is not None
     try:
         python_tree(content)

@@ -61,8 +61,10 @@ _CRASH = re.compile(
     re.MULTILINE,
 )
 _FAILURE = re.compile(r"^(?:\S+: )?(?:error|usage|npm (?:error|ERR!))\b.*", re.IGNORECASE | re.MULTILINE)
-_FAILED_SCRIPT = re.compile(
-    r"^(?:npm (?:error|ERR!)|Error: ERR_PNPM_RECURSIVE|\S+#\S+: +ERROR).*", re.MULTILINE
+_RUNNER_LOG = re.compile(
+    r"^(?:npm \w|Error: ERR_PNPM_RECURSIVE|\W*\"pnpm recursive|\W*ELIFECYCLE|\$ |\w*make\S*: \*\*\*"
+    r"|(?:\S+#\S+:)? +(?:ERROR|WARNING)  ).*",
+    re.MULTILINE,
 )
 """A task runner only repeats the status of its tool."""
 _COUNTED_FAILURES = re.compile(
@@ -170,7 +172,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     problems += (stops := _filtered_stops(run, problems, unfiltered, has_stopped))
     if not problems and not (total and total == len(unfiltered) and _excludes(run)):
         _require_whole_pipe(run, unfiltered, has_stopped)
-        stderr = _FAILED_SCRIPT.sub("", stderr) if unfiltered else stderr
+        stderr = _RUNNER_LOG.sub("", stderr) if unfiltered else stderr
         _require_clean_run(run, sections if reported is None else [], stderr, paths)
         if total:
             raise UnreadableFinder(f"its own total is {total:,}, but it named no problem", _FORMATS)
@@ -236,7 +238,9 @@ def _read_stage(
     if has_result:
         is_explained = not stage.status or bool(output.strip() or stderr.strip())
     elif stage.status:
-        is_explained = bool(problems or _first_place(output, paths.resolver()))
+        # Beyond 1, some tools report problems (tsc, pylint), and others that they have given up.
+        has_given_up = stage.status > 1 and bool(_RUNNER_LOG.sub("", stderr).strip())
+        is_explained = not has_given_up and bool(problems or _first_place(output, paths.resolver()))
     else:
         is_explained = bool(problems) or not _FAILURE.search(_without_pytest(sections))
     if not is_explained or stage.status >= _FIRST_SHELL_STATUS:

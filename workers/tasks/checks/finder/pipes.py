@@ -42,8 +42,8 @@ def trace_pipes(command: str) -> TracedCommand:
     spans, insertions = _stage_spans(without_quotes(command)), []
     for number, (start, end) in enumerate(spans):
         record = f'"$convoy_pipe.{number}"'
-        # At one position, an outer stage opens before an inner one.
-        insertions.append((start, -end, f"( trap 'echo $? >>{record}.status' EXIT; "))
+        # The space keeps `$(` from becoming `$((`.
+        insertions.append((start, -end, f" ( trap 'echo $? >>{record}.status' EXIT; "))
         insertions.append((end, 0, f") | tee -a {record} "))
     line = command
     for position, _, text in sorted(insertions, reverse=True):

@@ -110,7 +110,7 @@ class QuotaRule:
             return Miss(
                 "with this change the finder's tool lists only these problems, so it may stop at them:", stops
             )
-        if not (sources := [*filter(early_stops.is_source_code, paths)]):
+        if not (sources := [*filter(early_stops.has_parser, paths)]):
             return None
         old, new = await self._tree(stack, low), await self._tree(stack, high)
         for path in await asyncio.to_thread(early_stops.broken_files, old, new, sources):

@@ -10,7 +10,7 @@ from codeconvoy.workers.tasks.checks.finder.printed_paths import Resolve
 
 _START = re.compile(r"=+ test session starts =+")
 _SUMMARY = re.compile(r"=+ short test summary info =+")
-_END = re.compile(r"=* ?((?:\d+ \w+(?: \w+)?,? )+)in \d+\.\d+s\b.*")
+_END = re.compile(r"=* ?(?:\d+ [a-z]+(?: [a-z]+)?,? )+in \d+\.\d+s\b.*")
 _PROGRESS = re.compile(r"[.FEsxXuy,-]+ +\[ *\d+%\]")
 _QUIET_END = re.compile(rf"(?:FAILED |ERROR |SUBFAIL|-- Docs: ).*|{_SUMMARY.pattern}|{_PROGRESS.pattern}")
 _FAILURE = re.compile(

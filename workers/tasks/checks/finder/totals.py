@@ -9,7 +9,8 @@ _TOTAL = re.compile(
     r"|^(\d+) (?:warnings?|errors?)(?: and (\d+) errors?)? generated\.$"  # clang
     r"|^warning: `.*\) generated (\d+) warnings?(?: \((?P<repeated>\d+) duplicates?\))?"  # cargo
     r"|^error: could not compile .* due to (\d+) previous errors?"
-    r"|^(?:=+ )?(?=\d+ .* in \d+\.\d+s\b)(?:(\d+) failed)?(?:.*?\b(\d+) errors?\b)?",  # pytest
+    r"|^(?:=+ )?(?=\d+ (?:failed|passed|error|skipped|deselected).* in \d+\.\d+s\b)"  # pytest
+    r"(?:(\d+) failed)?(?:.*?\b(\d+) errors?\b)?",
     re.MULTILINE,
 )
 

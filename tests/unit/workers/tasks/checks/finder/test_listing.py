@@ -170,6 +170,7 @@ def test_a_crash_or_unreadable_output_never_means_none_left(command, status, std
     ("stdout", "expected"),
     [
         ("./src/a.py\r\n/repo/web/b.js\r\n", "src/a.py:0 web/b.js:0"),
+        ("src/a.py:1: x\n" + "1 " * 99, "src/a.py:1"),
         ("src/a.py\0src/b c.py\0", "src/a.py:0 src/b c.py:0"),
         ("Would reformat: src/a.py\nBinary file web/b.js matches\n", "src/a.py:0 web/b.js:0"),
         ("src/a.py:import requests\nsrc/z.py:4:    note: str\n", "src/a.py:0 src/z.py:4"),

@@ -14,7 +14,7 @@ _MAX_WRAPPED_LINES = 12
 
 _LEAD = r"(?:vet: |[ew]: |\[(?:ERROR|WARN(?:ING)?)\] )?"
 _LOCATED = (
-    re.compile(rf"{_LEAD}(\S.*?):(\d+)(?::(\d+))?(?:(?::\d+){{1,2}}|-\d+(?::\d+)?)?(?::| - | |$)(.*)"),
+    re.compile(rf"{_LEAD}(\S.*?):(\d+)(?::(\d+))?(?:(?::\d+){{1,2}}|-\d+(?::\d+)?(?=:))?(?::| - | |$)(.*)"),
     re.compile(r"(\S.*?)\((\d+),(\d+)\):(.*)"),  # tsc, MSBuild
     re.compile(rf"{_LEAD}(\S.*?):\[(\d+),(\d+)\](.*)"),  # Maven
 )

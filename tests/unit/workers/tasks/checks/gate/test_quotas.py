@@ -11,6 +11,7 @@ from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule, written_lines
 from tests.support.worlds.campaign_world import census_of
 from tests.support.worlds.gate_world import GateWorld
+from tests.support.worlds.preparing import Project
 
 
 class Campaign(GateWorld):
@@ -136,3 +137,25 @@ def test_problems_that_a_fix_uncovers_in_its_file_are_not_its_own(content, blame
     world.fix("a", {"a": content})
     world.drain()
     assert world.blamed() == blamed
+
+
+@pytest.mark.parametrize(("edit", "is_blamed"), [(b"pardon = 'b.py' + (", True), (b"pardon = 'b.py'", False)])
+def test_a_syntax_error_that_the_finder_hides_is_no_common_cause(tmp_path, edit, is_blamed):
+    files = {"a.py": b"old", "b.py": b"old"}
+    world, base = Campaign(files), Project(tmp_path, files).tree()
+
+    class Rule(QuotaRule):
+        async def _tree(self, stack, prefix):
+            return base.with_file("a.py", edit) if prefix else base
+
+        async def _run(self, stack, finder, tree, tries=1):
+            return world.count(files) if tree is base else census_of([])
+
+        async def _written(self, stack, position):
+            return ()
+
+    world.gate._quotas = Rule(None, None, PATTERN_REDACTOR)
+    world.fix("a.py", {"a.py": edit})
+    world.drain()
+    assert world.holds()["a.py"] == (b"old" if is_blamed else edit)
+    assert not is_blamed or "a.py has a syntax error" in world.answer("a.py").check_cause

@@ -22,7 +22,6 @@ from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
 
-_MAX_LABEL = 80
 _AT_ONCE = 2
 """Checkouts that are written at the same time. With more, the first of many agents would start last, too."""
 
@@ -73,6 +72,7 @@ class Checkouts:
         number: int,
         overlay: Overlay | None = None,
         git: GitRunner | None = None,
+        all_rules: bool = False,
     ) -> tuple[Checkout, Mapping[str, str]]:
         """Write a snapshot to an empty directory for a program that goes on from what it has left.
 
@@ -84,6 +84,7 @@ class Checkouts:
             number: the last change that the snapshot holds, unless the program has seen a later one.
             overlay: as for `open`.
             git: as for `open`.
+            all_rules: as for `Checkout.move_to`.
 
         Returns:
             The checkout, and its files with conflicts, with the reason.
@@ -101,7 +102,7 @@ class Checkouts:
         checkout = await self.open(workspace, path, draft.snapshot, overlay, git)
         edits = [file_change(edit, checkout.tree) for edit in draft.edits]
         await asyncio.to_thread(checkout.write_edits, edits)
-        moved = await checkout.move_to(number, with_markers=True)
+        moved = await checkout.move_to(number, with_markers=True, all_rules=all_rules)
         held = {edit.path: "it holds conflict markers" for edit in edits if has_conflict(edit.content or b"")}
         aside = (original_of(edit.path) for edit in edits if edit.before is None)
         held |= dict.fromkeys(filter(None, aside), "your version was set aside")
@@ -157,13 +158,9 @@ class _Newer:
     async def read(self, number: int) -> SnapshotTree:
         return await self.snapshots.read(self.workspace, number)
 
-    async def labels(self, since: int, number: int) -> Mapping[str, str]:
+    async def changed_paths(self, since: int, number: int) -> set[str]:
         changes = await self.workspaces.changes(self.workspace, since, number)
-        return {
-            path: " ".join(f"change {change.number}: {change.summary or change.role}".split())[:_MAX_LABEL]
-            for change in changes
-            for path, _, _ in change.files
-        }
+        return {path for change in changes for path, _, _ in change.files}
 
 
 def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:

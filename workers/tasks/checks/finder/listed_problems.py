@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 from codeconvoy.schemas.problems import MAX_NOTES_CHARS, MAX_PROBLEM_CHARS, Problem
-from codeconvoy.workers.tasks.checks.finder.pipes import Stage, without_quotes
+from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage, without_quotes
 from codeconvoy.workers.tasks.checks.finder.printed_paths import FILE_NAME, PrintedPaths, Resolve
 from codeconvoy.workers.tasks.checks.finder.pytest_output import pytest_span
 from codeconvoy.workers.tasks.checks.finder.report_formats import read_report
@@ -109,7 +109,7 @@ class FinderRun:
     """The files of `named_reports` that the finder has written."""
     rewritten: Sequence[str] = ()
     """The files of the repository that it has changed in its copy."""
-    stages: Sequence[Stage] = ()
+    stages: Sequence[PipeStage] = ()
     packages: Mapping[str, str] = field(default_factory=dict)
     """The name of the npm package in each folder that has one."""
 
@@ -220,7 +220,7 @@ def _has_stopped(output: str) -> bool:
 
 
 def _read_stage(
-    stage: Stage, paths: PrintedPaths, stderr: str, *, has_result: bool
+    stage: PipeStage, paths: PrintedPaths, stderr: str, *, has_result: bool
 ) -> tuple[list[Problem], str]:
     """Return the problems and the text that a tool has written into a pipe, if they explain its status."""
     is_search = bool(_SEARCH.search(without_quotes(stage.command)))

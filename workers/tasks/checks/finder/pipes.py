@@ -17,7 +17,7 @@ _LEADING = frozenset({"then", "else", "elif", "do", "!"})
 _SEPARATORS = frozenset({"&&", "||", ";", "&", "\n"})
 
 
-class Stage(NamedTuple):
+class PipeStage(NamedTuple):
     """A command that has written into a pipe."""
 
     command: str

@@ -25,7 +25,7 @@ from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, named_reports, read_listing
-from codeconvoy.workers.tasks.checks.finder.pipes import Stage, trace_pipes
+from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage, trace_pipes
 from codeconvoy.workers.tasks.checks.finder.rewritten import rewritten_files
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
@@ -127,7 +127,7 @@ class _WrittenFiles:
     texts: dict[str, str] = field(default_factory=lambda: dict.fromkeys((_FOLDER, _STDOUT, _STDERR), ""))
     reports: dict[str, bytes] = field(default_factory=dict)
     rewritten: list[str] = field(default_factory=list)
-    stages: list[Stage] = field(default_factory=list)
+    stages: list[PipeStage] = field(default_factory=list)
     packages: dict[str, str] = field(default_factory=dict)
     room: int = MAX_OUTPUT_BYTES
 
@@ -151,10 +151,10 @@ class _WrittenFiles:
                     start = os.stat(_FOLDER, dir_fd=folder, follow_symlinks=False).st_mtime_ns
                 self.rewritten = list(rewritten_files(checkout, self.tree, start))
 
-    def _read_stage(self, home: Directory, number: int, command: str) -> Stage:
+    def _read_stage(self, home: Directory, number: int, command: str) -> PipeStage:
         statuses = re.findall(rb"\d{1,3}", self._read(home, f"{_PIPE}.{number}.status"))
         output = self._read(home, f"{_PIPE}.{number}").decode(errors="replace")
-        return Stage(command, max(map(int, statuses), default=0), output)
+        return PipeStage(command, max(map(int, statuses), default=0), output)
 
     def _read(self, directory: Directory, path: str) -> bytes:
         content = directory.read(path, max(self.room, 0) + 1) or b""

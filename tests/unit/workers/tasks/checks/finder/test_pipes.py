@@ -7,7 +7,7 @@ import pytest
 
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, read_listing
-from codeconvoy.workers.tasks.checks.finder.pipes import Stage, trace_pipes
+from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage, trace_pipes
 
 TOOLS = """
 lint() { echo 'a.py:1: E1 long'; echo 'b.py:2: E2 unused'; echo 'Found 2 errors.'; return 1; }
@@ -25,7 +25,7 @@ def run(tmp_path):
             ["sh", "-c", TOOLS + traced.line], cwd=tmp_path, env=environment, capture_output=True, text=True
         )
         stages = [
-            Stage(
+            PipeStage(
                 stage,
                 max(map(int, (tmp_path / f"pipe.{number}.status").read_text().split())),
                 (tmp_path / f"pipe.{number}").read_text(),

@@ -170,6 +170,7 @@ def test_a_crash_or_unreadable_output_never_means_none_left(command, status, std
     ("stdout", "expected"),
     [
         ("./src/a.py\r\n/repo/web/b.js\r\n", "src/a.py:0 web/b.js:0"),
+        ("src/a.py:1: x\n" + "1 " * 99, "src/a.py:1"),
         ("src/a.py\0src/b c.py\0", "src/a.py:0 src/b c.py:0"),
         ("Would reformat: src/a.py\nBinary file web/b.js matches\n", "src/a.py:0 web/b.js:0"),
         ("src/a.py:import requests\nsrc/z.py:4:    note: str\n", "src/a.py:0 src/z.py:4"),
@@ -203,7 +204,9 @@ def test_git_grep_with_unusual_names_and_long_lines(tmp_path):
     command = "git init -q && git add . && git grep -n x"
     stdout = subprocess.check_output(command, shell=True, cwd=tmp_path, text=True)
     listing = read_listing(FinderRun(command=command, status=0, stdout=stdout), names)
-    assert listing.problems == [Problem(name, 1, "x" * MAX_PROBLEM_CHARS) for name in names]
+    assert [problem.identity for problem in listing.problems] == [
+        (name, "x" * MAX_PROBLEM_CHARS) for name in names
+    ]
 
 
 def test_pytest_without_its_last_line():

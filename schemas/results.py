@@ -50,6 +50,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The files that a coding agent has created, in this round and in earlier ones."""
     ignored_files: tuple[str, ...] = ()
     """The files that a coding agent has written and git ignores. Only its draft holds them."""
+    reverted_tasks: tuple[str, ...] = ()
+    """The tasks whose changes were reverted; empty: all of the job that `reverts` names."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

@@ -205,6 +205,8 @@ class PublishWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="code
     """The change whose snapshot has passed the job's check; -1: none."""
     pull_request: PullRequestSpec | None = None
     """The job's `pull_request`. An interim publication follows its rules, but does not update it."""
+    skips_ref: bool = False
+    """New commits of the ref are not taken in. After an undo, a squash of the work would bring it back."""
 
 
 class MergeWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeWork"):

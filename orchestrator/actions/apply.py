@@ -2,34 +2,39 @@
 
 import asyncio
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pygit2
 
+from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan, pick, plan_apply
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
-from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, JobDiff, diff_of, read_job_changes
+from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.result_commit import result_commit
 from codeconvoy.orchestrator.views.titles import first_line, job_title
+from codeconvoy.orchestrator.views.undone import is_undo
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, first_names, last_lines
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.results import CheckOutcome
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
-from codeconvoy.workers.git.incoming import contains, walk
-from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.pruned import open_base
-from codeconvoy.workers.git.source import Local, locate
+from codeconvoy.workers.git.source import Local, Source, locate, ref_tip
+
+if TYPE_CHECKING:
+    from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
 MAX_LISTED = 100
 """The commits that the message of a squash lists."""
-_SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
-"""Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""
 _WEAKENED = re.compile(r"^Convoy-Weakened\S*: .*$", re.MULTILINE)
 
 
@@ -58,6 +63,8 @@ class Applied:
     """A sentence for the user."""
     notes: tuple[str, ...]
     """Sentences about what is left out, what came along, and what to do next."""
+    other_jobs: tuple[str, ...] = ()
+    """The ids of the jobs whose work came along."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +73,12 @@ class ApplyTarget:
 
     root: Path
     branch: str
-    is_applied: bool
+    head: str
+    plan: ApplyPlan
+
+
+CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
+"""Runs the check of a job on a commit of a repository."""
 
 
 def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
@@ -75,18 +87,166 @@ def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
         return None
     try:
         target = _open_target(changes.workspace.base, None, cache)
-        commit, _ = result_commit(changes, open_base(changes.workspace.base, cache))
-        if not target.branch or commit not in target.repo:
-            return None
-        return ApplyTarget(target.root, target.branch, _lacking(target.repo, target.head, commit)[2])
-    except (BadInput, Unavailable, pygit2.NotFoundError):  # `convoy apply` reports the cause
+        plan, _ = _plan(changes, target.repo, target.head, open_base(changes.workspace.base, cache))
+    except (BadInput, Unavailable):  # `convoy apply` reports the cause
         return None
+    return ApplyTarget(target.root, target.branch, target.head, plan) if target.branch else None
 
 
-async def apply(
+def preview_apply(changes: JobChanges, directory: Path | None, cache: Path) -> tuple[str, ApplyPlan]:
+    """Return the branch that `apply` would change, and its plan. Without a clone, it is the job's ref.
+
+    Raises:
+        BadInput, Unavailable: `apply` would fail, too.
+    """
+    assert changes.workspace is not None, "the job has changes"
+    base = changes.workspace.base
+    source = open_base(base, cache)
+    for candidate in dict.fromkeys((directory, None)):
+        try:
+            target = _open_target(base, candidate, cache)
+        except BadInput:
+            continue
+        target.repo.odb.add_disk_alternate(str(Path(source.repo.path, "objects")))  # only `apply` fetches
+        return target.branch or "HEAD", _plan(changes, target.repo, target.head, source)[0]
+    return base.ref, _plan(changes, source.repo, ref_tip(source, base.ref) or base.commit, source)[0]
+
+
+def _plan(
+    changes: JobChanges, repo: pygit2.Repository, head: str, source: Source, *, squash: bool = False
+) -> tuple[ApplyPlan, tuple[str, ...]]:
+    """Return the plan, and sentences about what people have done to the result branch."""
+    commit, notes = result_commit(changes, source)
+    try:
+        if repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
+            raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
+        return plan_apply(changes, repo, head, commit, squash=squash), notes
+    except pygit2.NotFoundError as error:
+        reason = "it lacks a part of its history, as a partial clone does"
+        raise BadInput(
+            "repository", reason, "Use a full clone, or merge the result branch with git"
+        ) from error
+
+
+@dataclass(frozen=True, slots=True)
+class PendingApply:
+    """A result and the working tree that gets it. Nothing has changed yet, so the user can still be asked.
+
+    The methods block. They raise `BadInput` if they would touch uncommitted work.
+    """
+
+    changes: JobChanges
+    target: MergeTarget
+    plan: ApplyPlan
+    is_undone: bool
+    notes: tuple[str, ...]
+    squash: bool
+
+    @property
+    def branch(self) -> str:
+        return self.target.branch or "the detached HEAD"
+
+    @property
+    def can_separate(self) -> bool:
+        """Whether the job's own changes apply without those of other jobs."""
+        return bool(self.plan.own) and pick(self.target.repo, self.plan.own, self.target.head) is not None
+
+    def apply(self) -> Applied:
+        """Bring all of the plan."""
+        plan, short = self.plan, self._short
+        self.target.check_idle()
+        if self.is_undone and not plan.undoes and plan.own:
+            raise BadInput("job", f"{short} was undone", "Nothing is left to apply")
+        if plan.is_applied:
+            summary = f"Job {short} was applied to {self.branch} before"
+            return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
+        what = f"the undoing of job {short}" if self._only_undoes else f"job {short}"
+        if plan.must_pick:
+            return self._pick(plan.own, what)
+        if self.squash:
+            message = f"{_squash_message(self._title, plan.new)}Convoy-Squashed: {plan.commit}\n"
+            outcome, conflicts = ApplyOutcome.SQUASHED, self.target.squash(plan.commit, message, plan.since)
+        else:
+            message = f"Merge job {short}: {self._title}"
+            outcome, conflicts = ApplyOutcome.MERGED, self.target.merge(plan.commit, message)
+        extras = (f"With it came {extra}" for extra in plan.extras)
+        applied = self._finish(outcome, what, len(plan.new), conflicts, *extras)
+        return replace(applied, other_jobs=plan.other_jobs)
+
+    def apply_alone(self, check: CheckCommit) -> Applied:
+        """Commit the job's own changes, if they pass its check. No gate has seen them without the others."""
+        target, spec, short = self.target, self.changes.latest.spec, self._short
+        target.check_idle()
+        if (commit := pick(target.repo, self.plan.own, target.head)) is None:
+            raise BadInput("job", f"{short} builds on the other work", "Apply all of it")
+        if spec is not None and spec.check:
+            if (outcome := check(spec, target.root, commit)).status is not CheckOutcome.PASSED:
+                cause = outcome.cause or last_lines(outcome.output, MAX_QUOTE_CHARS)
+                remedy = outcome.remedy or "Nothing was changed. Apply all of it, or start the job again"
+                raise BadInput("job", f"{short} alone does not pass the check: {cause}", remedy)
+            note = "The check has passed on exactly these files"
+        else:
+            note = "The job has no check, so nothing has tested it without the other work"
+        target.check_idle()
+        conflicts = target.squash(commit, _squash_message(self._title, self.plan.own), target.head)
+        return self._finish(ApplyOutcome.SQUASHED, f"job {short} alone", len(self.plan.own), conflicts, note)
+
+    def take_out(self) -> Applied:
+        """Remove the undone work from the branch, and bring nothing else."""
+        if not self.plan.undoes:
+            return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} has no work that was undone")
+        if len(self.plan.undoes) == len(self.plan.new):
+            return self.apply()
+        self.target.check_idle()
+        return self._pick(self.plan.undoes, f"the undoing of job {self._short}")
+
+    @property
+    def _short(self) -> str:
+        return self.changes.latest.job_id[:SHORT_ID]
+
+    @property
+    def _only_undoes(self) -> bool:
+        return 0 < len(self.plan.undoes) == len(self.plan.own)
+
+    @property
+    def _title(self) -> str:
+        title = job_title(self.changes.jobs[0])
+        prefix = ("Undo: " if self.is_undone else "Undo a part of: ") if self._only_undoes else ""
+        return trailers.one_line(prefix + title, trailers.MAX_SUBJECT)
+
+    def _pick(self, commits: Sequence[pygit2.Commit], what: str) -> Applied:
+        base = str(commits[0].parent_ids[0])
+        if (commit := pick(self.target.repo, commits, base)) is None:
+            remedy = f"Pick them with git: {' '.join(str(picked.id)[:12] for picked in commits)}"
+            raise BadInput("job", "its commits conflict without those of other jobs", remedy)
+        conflicts = self.target.squash(commit, _squash_message(self._title, commits), base)
+        return self._finish(ApplyOutcome.SQUASHED, what, len(commits), conflicts)
+
+    def _finish(
+        self, outcome: ApplyOutcome, what: str, commits: int, conflicts: Sequence[str], *notes: str
+    ) -> Applied:
+        if conflicts:
+            abort = "git reset --merge" if outcome is ApplyOutcome.SQUASHED else "git merge --abort"
+            advice = f"Resolve the conflicts, then run `git add` and `git commit`. To give up: {abort}"
+            summary = f"{what.capitalize()} conflicts with {self.branch} in {first_names(conflicts, NAMED)}"
+            applied = self._result(ApplyOutcome.CONFLICTS, summary, *notes, advice)
+            return replace(applied, conflicts=tuple(conflicts))
+        if not self.target.branch:
+            notes = (*notes, "No branch holds the result yet: git switch -c NAME")
+        summary = f"{outcome.capitalize()} {what} into {self.branch}: {counted(commits, 'commit')}"
+        return self._result(outcome, summary, *notes)
+
+    def _result(self, outcome: ApplyOutcome, summary: str, *notes: str) -> Applied:
+        job_id, target = self.changes.latest.job_id, self.target
+        return Applied(
+            job_id, outcome, target.branch, target.current_commit(), (), summary, self.notes + notes
+        )
+
+
+async def prepare_apply(
     fleet: Fleet, job: JobState, directory: Path | None = None, *, squash: bool = False
-) -> Applied:
-    """Merge the result of a job into the current branch of a working tree.
+) -> PendingApply:
+    """Find out what the result of a job would bring to the current branch of a working tree.
 
     Args:
         fleet: the connected fleet.
@@ -95,66 +255,38 @@ async def apply(
         squash: make one commit of the result.
 
     Raises:
-        BadInput: the job has not ended or has no result, or the merge would touch uncommitted work.
+        BadInput: the job has not ended or has no result, or the directory is not related to it.
         Unavailable: the job's repository can't be reached.
     """
     changes = await read_job_changes(fleet, job)
     if running := next((member for member in changes.jobs if not member.ended), None):
         short = running.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} is still {running.status}", f"Wait for it: convoy watch {short}")
-    if changes.workspace is None or not changes.own:
-        short = changes.latest.job_id[:SHORT_ID]
+    short, view = changes.latest.job_id[:SHORT_ID], changes.workspace
+    if view is None or not changes.own:
         raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
-    diff, base = await diff_of(fleet, changes, with_binary=False), changes.workspace.base
-    try:
-        return await asyncio.to_thread(_apply, changes, diff, base, directory, fleet.cache, squash)
-    except pygit2.NotFoundError as error:
-        reason = "it lacks a part of its history, as a partial clone does"
-        raise BadInput("repository", reason, f"Use a full clone, or merge {base.branch} with git") from error
+    if view.published and any(is_undo(own) and own.number > view.published.change for own in changes.own):
+        reason = f"the branch of {short} still has work that was undone"
+        raise BadInput("job", reason, f"Publish the undo first: convoy publish {short}")
+    diff = await diff_of(fleet, changes, with_binary=False)
+
+    def prepare() -> PendingApply:
+        target, source = _open_target(view.base, directory, fleet.cache), open_base(view.base, fleet.cache)
+        if (commit := result_commit(changes, source).commit) not in target.repo:
+            target.fetch(source.repo.path, commit)
+        plan, notes = _plan(changes, target.repo, target.head, source, squash=squash)
+        return PendingApply(changes, target, plan, diff.is_undone, (*changes.notes, *notes), squash)
+
+    return await asyncio.to_thread(prepare)
 
 
-def _apply(
-    changes: JobChanges, diff: JobDiff, base: Base, directory: Path | None, cache: Path, squash: bool
-) -> Applied:
-    target, source = _open_target(base, directory, cache), open_base(base, cache)
-    target.check_idle()
-    commit, notes = result_commit(changes, source)
-    repo, head, short = target.repo, target.head, changes.latest.job_id[:SHORT_ID]
-    if commit not in repo:
-        target.fetch(source.repo.path, commit)
-    if repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
-        raise BadInput("repository", "HEAD shares no history with the job", f"Switch to {base.ref} first")
-    since, new, is_applied = _lacking(repo, head, commit)
-    onto = target.branch or "the detached HEAD"
-
-    def result(outcome: ApplyOutcome, summary: str, *more: str, conflicts: Sequence[str] = ()) -> Applied:
-        now, all_notes = target.current_commit(), (*changes.notes, *more)
-        return Applied(
-            changes.latest.job_id, outcome, target.branch, now, tuple(conflicts), summary, all_notes
-        )
-
-    if diff.is_undone and _holds_all(new, changes):
-        raise BadInput("job", f"{short} was undone", "Nothing is left to apply")
-    if is_applied:
-        return result(ApplyOutcome.ALREADY_APPLIED, f"Job {short} was applied to {onto} before", *notes)
-    notes = (*notes, *_other_jobs(new, changes), *_commits_of_people(new))
-    title = trailers.one_line(job_title(changes.jobs[0]), trailers.MAX_SUBJECT)
-    if squash:
-        conflicts = target.squash(commit, _squash_message(title, commit, new), since)
-    else:
-        conflicts = target.merge(commit, f"Merge job {short}: {title}")
-    if conflicts:
-        abort = "git reset --merge" if squash else "git merge --abort"
-        advice = f"Resolve the conflicts, then run `git add` and `git commit`. To give up: {abort}"
-        summary = f"Job {short} conflicts with {onto} in {first_names(conflicts, NAMED)}"
-        return result(ApplyOutcome.CONFLICTS, summary, *notes, advice, conflicts=conflicts)
-    if not target.branch:
-        notes = (*notes, "No branch holds the result yet: git switch -c NAME")
-    outcome = ApplyOutcome.SQUASHED if squash else ApplyOutcome.MERGED
-    what = f"the undoing of job {short}" if diff.is_undone else f"job {short}"
-    return result(
-        outcome, f"{outcome.capitalize()} {what} into {onto}: {counted(len(new), 'commit')}", *notes
-    )
+async def find_applied_work(fleet: Fleet, job: JobState, directory: Path | None) -> PendingApply | None:
+    """Return the removal of undone work from the user's branch; None if no branch at hand has such work."""
+    for candidate in dict.fromkeys((directory, None)):
+        with suppress(BadInput, Unavailable):
+            pending = await prepare_apply(fleet, job, candidate)
+            return pending if pending.plan.undoes else None
+    return None
 
 
 def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget:
@@ -172,67 +304,9 @@ def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget
     return target
 
 
-def _lacking(repo: pygit2.Repository, head: str, commit: str) -> tuple[str | None, list[pygit2.Commit], bool]:
-    """Return the result's last squashed commit, its later ones, and whether `head` has their work already."""
-    since = _last_squashed(repo, head, commit)
-    new = list(walk(repo, commit, [head, *filter(None, [since])]))
-    tasks = [trailer.task for trailer in map(trailers.of_commit, new) if trailer is not None]
-    return since, new, not new or is_merged(repo, commit, head, tasks if len(tasks) == len(new) else ())
-
-
-def _last_squashed(repo: pygit2.Repository, head: str, commit: str) -> str | None:
-    """Return the newest commit of the result that `head` holds as a squash, or the result itself."""
-    named = {
-        squashed_id
-        for own in walk(repo, head, [commit])
-        for squashed_id in _SQUASHED.findall(trailers.text_of(own))
-    }
-    if any(squashed_id in repo and contains(repo, squashed_id, commit) for squashed_id in named):
-        return commit
-    return next(
-        (str(ancestor.id) for ancestor in walk(repo, commit, [head]) if str(ancestor.id) in named), None
-    )
-
-
-def _holds_all(commits: Sequence[pygit2.Commit], changes: JobChanges) -> bool:
-    first = changes.own[0]
-    named = (trailers.parse(trailers.text_of(commit)) for commit in commits)
-    return any(
-        trailer and (trailer.task, trailer.change) == (first.task_id, first.number) for trailer in named
-    )
-
-
-def _other_jobs(commits: Sequence[pygit2.Commit], changes: JobChanges) -> tuple[str, ...]:
-    own = {job.job_id for job in changes.jobs}
-    named = (
-        trailers.parse(trailers.text_of(commit))
-        for commit in reversed(commits)
-        if len(commit.parent_ids) == 1
-    )
-    others = list(
-        dict.fromkeys(
-            trailer.job[:SHORT_ID] for trailer in named if trailer and trailer.job and trailer.job not in own
-        )
-    )
-    if not others:
-        return ()
-    jobs = f"{'jobs' if len(others) > 1 else 'job'} {first_names(others, NAMED)}"
-    return (f"The result builds on changes of {jobs}, which come with it",)
-
-
-def _commits_of_people(commits: Sequence[pygit2.Commit]) -> tuple[str, ...]:
-    """Name the commits that no agent has made, such as those of the branch on which the job began."""
-    texts = (trailers.text_of(commit) for commit in reversed(commits) if len(commit.parent_ids) == 1)
-    subjects = [f"“{first_line(text)}”" for text in texts if trailers.parse(text) is None]
-    if not subjects:
-        return ()
-    named = first_names(subjects, NAMED)
-    return (f"The result also holds {counted(len(subjects), 'other commit')}: {named}",)
-
-
-def _squash_message(title: str, commit: str, commits: Sequence[pygit2.Commit]) -> str:
+def _squash_message(title: str, commits: Sequence[pygit2.Commit]) -> str:
     """Return a message that lists the commits, and keeps the trailers by which later jobs know a squash."""
-    texts = [trailers.text_of(included) for included in reversed(commits)]
+    texts = [trailers.text_of(included) for included in commits]
     listed = [f"* {first_line(text)}" for text in texts[:MAX_LISTED]]
     if len(texts) > MAX_LISTED:
         listed.append(f"* and {len(texts) - MAX_LISTED} more")
@@ -240,4 +314,4 @@ def _squash_message(title: str, commit: str, commits: Sequence[pygit2.Commit]) -
         f"Convoy-Task: {trailer.task}" for trailer in map(trailers.parse, texts) if trailer and trailer.task
     ]
     lines += [line for text in texts for line in _WEAKENED.findall(text)]
-    return "\n".join((title, "", *listed, "", *dict.fromkeys(lines), f"Convoy-Squashed: {commit}", ""))
+    return "\n".join((title, "", *listed, "", *dict.fromkeys(lines), ""))

@@ -28,14 +28,19 @@ async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequest
 
 
 async def publish(
-    fleet: Fleet, workspace: str, change: int, pull_request: PullRequestSpec | None = None
+    fleet: Fleet,
+    workspace: str,
+    change: int,
+    pull_request: PullRequestSpec | None = None,
+    *,
+    skips_ref: bool = False,
 ) -> str:
     """Publish a workspace, at least up to `change`. Return where it is, or why it is not published.
 
     Raises:
         Unavailable: no git worker has answered in time.
     """
-    work = PublishWork(pull_request=pull_request)
+    work = PublishWork(pull_request=pull_request, skips_ref=skips_ref)
     seconds = TASK_SECONDS if pull_request else 0  # a push and a rate limit take their time
     _, published = await run_task(fleet, workspace, work, change, seconds)
     if published.kind is AnswerKind.LANDED and await _check_head(fleet, workspace):

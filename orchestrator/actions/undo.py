@@ -1,4 +1,4 @@
-"""Takes the changes of a job back: a task for the git worker, which belongs to no job, and a publication."""
+"""Takes back a job or a goal: a task for the git worker, which belongs to no job, and a publication."""
 
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -8,10 +8,12 @@ from codeconvoy.orchestrator.actions.publish import publish
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.job_result import read_goal_changes
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
@@ -28,44 +30,73 @@ class Undone:
     summary: str
     published: str
     """Where the result is, or why it is not published."""
+    job: JobState
 
 
-async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
+async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskState | None = None) -> Undone:
     """Take a job's changes of these files back, of all files if none are named.
 
+    With a task's `state`, only those of its goal, and the rest of the job may still be running.
+
     Raises:
-        BadInput: the job has not ended, has not changed one of the files, or its changes can't be taken back.
+        BadInput: the work has not ended, has not changed one of the files, or can't be taken back.
         Unavailable: no git worker has answered in time.
     """
-    if not job.ended or job.spec is None:
+    tasks: tuple[str, ...] = ()
+    if state is not None:
+        job, tasks = await _landed_tasks(fleet, job, state)
+    if job.spec is None or not (job.ended or tasks):
         raise BadInput(
             "job", f"{job.job_id} is {job.status}", "Wait for its end, or `convoy cancel` it first"
         )
     workspace = job.spec.workspace
     paths = tuple(normalise(path, "--file") for path in paths)
     if paths:
-        await _check_changed(fleet, workspace, job, paths)
+        await _check_changed(fleet, workspace, job, paths, tasks)
     log = LogReader(fleet.bus.reader(), fleet.codec, fleet.topics)
     begin = (await log.ends(fleet.topics.proposals))[partition_of(workspace, fleet.topics.partitions)]
     reason = f"undone by {user_name()}"
-    work = RevertWork(job_id=job.job_id, paths=paths, reason=reason)
+    work = RevertWork(job_id=job.job_id, paths=paths, reason=reason, tasks=tasks)
     task_id, answer = await run_task(fleet, workspace, work, job.change)
     if (refusal := answer.refusal) is not None:
-        raise BadInput("job", f"its changes stay: {refusal.reason}", refusal.remedy)
+        raise BadInput("TASK" if tasks else "job", f"its changes stay: {refusal.reason}", refusal.remedy)
     if output := last_lines(answer.check_output, MAX_QUOTE_CHARS):
         reason = f"its changes stay, because the check fails without them:\n{output}"
-        raise BadInput("job", reason, "Undo the later jobs first, or use `git revert` on the branch")
+        raise BadInput(
+            "job", reason, "Undo the work that needs them first, or use `git revert` on the branch"
+        )
     if answer.kind is not AnswerKind.LANDED:
         raise BadInput("job", f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
     proposed = await _proposed(log, workspace, task_id, begin)
     if not proposed.edits and isinstance(proposed.result, Worked) and proposed.result.stayed:
         raise BadInput("job", proposed.summary, "Undo the later jobs first, or edit the files")
-    published = await publish(fleet, workspace, answer.change, job.spec.pull_request)
-    return Undone(answer.change, proposed.summary, published)
+    if not job.ended and (await fleet.jobs().job(job.job_id) or job).ends_as is None:
+        published = "the job goes on, and publishes its branch without these changes"
+    else:
+        published = await publish(fleet, workspace, answer.change, job.spec.pull_request, skips_ref=True)
+    if job.ended and job.spec.check and not job.has_gate:
+        published += "; the rest is unchecked, since the job has no gate"
+    return Undone(answer.change, proposed.summary, published, job)
 
 
-async def _check_changed(fleet: Fleet, workspace: str, job: JobState, paths: tuple[str, ...]) -> None:
-    """Check that the job has changed these files.
+async def _landed_tasks(fleet: Fleet, job: JobState, state: TaskState) -> tuple[JobState, tuple[str, ...]]:
+    """Return the last job of a goal, and the ids of the tasks that have landed changes for it."""
+    changes, short = await read_goal_changes(fleet, job, state), state.task.task_id[:SHORT_ID]
+    if any(member.status.is_open for member in changes.goal):
+        raise BadInput(
+            "TASK", f"the goal of {short} is still in progress", f"Stop it first: convoy cancel {short}"
+        )
+    if not changes.own:
+        raise BadInput("TASK", f"nothing of {short} has landed", "`convoy apply` brings nothing of it anyway")
+    job_ids = {member.task.job_id for member in changes.goal}
+    last = [member for member in changes.jobs if member.job_id in job_ids][-1]
+    return last, tuple(dict.fromkeys(change.task_id for change in changes.own))
+
+
+async def _check_changed(
+    fleet: Fleet, workspace: str, job: JobState, paths: tuple[str, ...], tasks: tuple[str, ...]
+) -> None:
+    """Check that these tasks, or else the job, have changed these files.
 
     Raises:
         BadInput: it has not changed one of them.
@@ -74,12 +105,15 @@ async def _check_changed(fleet: Fleet, workspace: str, job: JobState, paths: tup
     workspaces = fleet.workspaces()
     await workspaces.snapshot(workspace, (), after=job.change)
     changes = await workspaces.changes(workspace)
-    changed = {file.path for change in changes if change.job_id == job.job_id for file in change.files}
+    own = (
+        change for change in changes if (change.task_id in tasks if tasks else change.job_id == job.job_id)
+    )
+    changed = {file.path for change in own for file in change.files}
     for path in paths:
         if path not in changed:
             near = get_close_matches(path, changed, 1) or sorted(changed)[:1]
             remedy = f"It has changed {near[0]}, for example" if near else "It has changed no file"
-            raise BadInput("--file", f"the job has not changed {path!a}", remedy)
+            raise BadInput("--file", f"the {'goal' if tasks else 'job'} has not changed {path!a}", remedy)
 
 
 async def _proposed(log: LogReader, workspace: str, task_id: str, start: int) -> Proposed:

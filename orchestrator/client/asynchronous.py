@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Unpack
 
 from codeconvoy.orchestrator.actions.cancel import Stopped
+from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
 from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
@@ -16,8 +17,8 @@ from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, locate
 from codeconvoy.orchestrator.views.job_report import JobEvent, JobReport, events_between, report_of
-from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
+from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
@@ -70,7 +71,8 @@ class AsyncClient:
         if not self._control.may_have_jobs:
             return []
         async with self._control.visit() as visit:
-            return [report_of(JobView(job), visit.fleet.now()) for job in await visit.fleet.jobs().jobs()]
+            views = await read_job_views(visit.fleet, await visit.fleet.jobs().jobs())
+            return [report_of(view, visit.fleet.now()) for view in views]
 
     async def status(self, job: str) -> JobReport:
         """Return a job as it is now."""
@@ -100,10 +102,9 @@ class AsyncClient:
                 before = report
 
     async def diff(self, job: str, *, with_binary: bool = True) -> JobDiff:
-        """Return what a job has changed so far, with its retries and follow-ups."""
+        """Return what a job, or the goal of a task, has changed so far, with its retries and follow-ups."""
         async with self._control.visit() as visit:
-            state = await find_job(visit.fleet.jobs(), job)
-            return await read_job_diff(visit.fleet, state, with_binary=with_binary)
+            return await read_diff(visit.fleet, job, self._directory, with_binary=with_binary)
 
     async def why(self, path: str, line: int, job: str | None = None) -> Causes:
         """Return the change, task and votes behind a line, on the branch of `job` or else the latest one."""
@@ -157,7 +158,7 @@ class AsyncClient:
 
             while True:
                 view = await self._control.read_through_outage(read)
-                if seen != (seen := (view.job.facts, view.observed)):
+                if seen != (seen := (view.job.facts, view.observed, view.undone)):
                     yield report_of(view, fleet.now())
                 if view.job.ended or clock() >= deadline:
                     return

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
-from codeconvoy.orchestrator.views.lookup import default_recipient, find_job, find_job_or_task
+from codeconvoy.orchestrator.views.lookup import default_recipient, find_job_or_task
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -94,10 +94,10 @@ class Steering:
         return True
 
     async def undo(self, wanted: str | None, paths: Sequence[str] = ()) -> Undone:
-        job = await find_job(self.fleet.jobs(), wanted)
+        job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if job.ends_as is not None and not job.ended:
             job = await self.wait_for_end(job.job_id)
-        return await undo(self.fleet, job, tuple(paths))
+        return await undo(self.fleet, job, tuple(paths), state)
 
     async def wait_for_end(self, job_id: str) -> JobState:
         self.on_note(f"Waiting for job {job_id} to end…")

@@ -7,6 +7,7 @@ from msgspec.structs import asdict
 from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.undone import UndoneFiles
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.preflight import preflight_of
@@ -21,6 +22,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
     return {
         "job_id": job.job_id,
         "status": job.status,
+        "undone": _undone_json(view.undone),
         "ended": job.ended,
         "reason": job.reason,
         "goal": job.spec.goal if job.spec else "",
@@ -90,6 +92,12 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "paused": job.pause_reason(now),
         "paused_seconds": job.pauses.total_ms / 1000,
     }
+
+
+def _undone_json(undone: UndoneFiles | None) -> dict[str, Any] | None:
+    if undone is None:
+        return None
+    return {"status": undone.status, "files": undone.paths, "left": undone.left, "tasks": undone.tasks}
 
 
 def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:

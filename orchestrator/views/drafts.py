@@ -4,8 +4,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration
+from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.proposals import GIT_HEAD, IGNORED, LeftOut, Proposed
 from codeconvoy.schemas.tasks import ReviewWork, Task
@@ -15,12 +18,26 @@ from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.merge.object_store import object_store
-from codeconvoy.workers.runtime.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 from codeconvoy.workers.tasks.held_proposals import HeldProposals, change_of_file
 
 STOP_SECONDS = 25.0
 """The wait for an agent that is being stopped. One whose worker was killed takes all of it."""
+REFRESH_SECONDS = 12.0
+"""The wait for the draft of a running agent. Its worker looks at it at least every ten seconds."""
+
+
+@dataclass(frozen=True, slots=True)
+class DraftDiff:
+    """The edits of a task that have not landed."""
+
+    task_id: str
+    patch: bytes
+    is_current: bool
+    """False if its agent may have made further edits."""
+    note: str
+    """A sentence for the user that names the task and, unless the patch is current, its age."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +58,38 @@ async def patch_of(fleet: Fleet, state: TaskState) -> Patch:
     task = state.task
     if task.review is not None:
         return await _reviewed_patch(fleet, state, task.review)
-    draft, left_out = await read_draft(fleet, state)
+    return await _draft_patch(fleet, task, *await read_draft(fleet, state))
+
+
+async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Change]) -> DraftDiff | None:
+    """Return the edits of a task that are not among the `landed` changes; None if it is known to have none.
+
+    The worker of a running agent is asked for a new draft first.
+    """
+    task, activities = state.task, RedisActivities(fleet.redis, fleet.redis_prefix)
+    if not state.status.is_open:
+        await activities.wait_until_ended([task.task_id], STOP_SECONDS)
+    is_refreshed = state.status.is_open and await activities.request_draft(task.task_id, REFRESH_SECONDS)
+    is_current = is_refreshed or not await activities.read([task.task_id])  # an agent that ends stores it
+    stored, patch = await latest_draft(fleet.records(), task), Patch(b"", {})
+    if stored is not None and isinstance(draft := (record := stored.proposal).payload, Proposed):
+        rounds = {(change.task_id, change.round) for change in landed}
+        has_landed = (record.task_id, record.round) in rounds or rescue_id(task) in dict(rounds)
+        if record.workspace == task.workspace and not has_landed:
+            patch = await _draft_patch(fleet, task, draft, stored.left_out)
+    subject = f"task {task.task_id[:SHORT_ID]} (“{subject_of(task)}”)"
+    if stored is None or not (patch.diff or patch.missing):
+        note = f"The agent of {subject} is running, but its edits can't be read now"
+        return None if is_current else DraftDiff(task.task_id, b"", is_current, note)
+    note = f"Edits of {subject} that have not landed"
+    if not is_current:
+        note += f", as they were {duration(max(0, fleet.now() - stored.proposal.timestamp) / 1000)} ago"
+    if patch.missing:
+        note += f", without {first_names(sorted(patch.missing), 5)}"
+    return DraftDiff(task.task_id, patch.diff, is_current, note)
+
+
+async def _draft_patch(fleet: Fleet, task: Task, draft: Proposed, left_out: Sequence[LeftOut]) -> Patch:
     diff = await diff_of(FileReader(fleet.workspaces(), fleet.cache), task.workspace, draft)
     missing = {file.path: file.reason for file in left_out if not file.patch}
     return Patch(diff + b"".join(file.patch for file in left_out), missing)

@@ -3,8 +3,8 @@
 In a job on files, each file is a goal.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.agent_phrases import describe_answer, describ
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import first_line, short_goal
+from codeconvoy.orchestrator.views.undone import PARTLY_UNDONE, UNDONE
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState, Stage, TaskStatus, Unit
@@ -32,6 +33,8 @@ class GoalState(StrEnum):
     """Its agent has finished, and the change is being tested, reviewed, merged or checked."""
     STOPPED = "stopped"
     """It was cancelled or skipped."""
+    UNDONE = "undone"
+    """It had landed, and `convoy undo` has taken its changes back."""
     LANDED = "landed"
     DONE = "done"
     """It has succeeded without changing a file."""
@@ -40,7 +43,7 @@ class GoalState(StrEnum):
     @property
     def is_open(self) -> bool:
         """Whether work on the goal is still to come."""
-        return self not in (GoalState.FAILED, GoalState.STOPPED, GoalState.LANDED, GoalState.DONE)
+        return not self.is_done and self not in (GoalState.FAILED, GoalState.STOPPED, GoalState.UNDONE)
 
     @property
     def is_done(self) -> bool:
@@ -113,7 +116,19 @@ def goals_of(view: JobView) -> list[GoalView]:
     of_unit: dict[str, list[TaskView]] = {}
     for task in view.tasks:
         of_unit.setdefault(task.state.unit, []).append(task)
-    return [_goal(unit, of_unit.get(unit_id, [])) for unit_id, unit in job.units.items()]
+    goals = (_goal(unit, of_unit.get(unit_id, [])) for unit_id, unit in job.units.items())
+    return [_after_undo(goal, view.undone_tasks) for goal in goals]
+
+
+def _after_undo(goal: GoalView, undone: Mapping[str, str]) -> GoalView:
+    if goal.state.is_open or not undone:
+        return goal
+    statuses = {undone.get(task.state.task.task_id) for task in goal.authors if task.state.changed}
+    if statuses <= {None}:
+        return goal
+    if statuses == {UNDONE}:
+        return replace(goal, state=GoalState.UNDONE, reason=UNDONE, detail="")
+    return replace(goal, reason=f"{goal.state}, {PARTLY_UNDONE}", detail=PARTLY_UNDONE)
 
 
 def _announced(job: JobState) -> list[GoalView]:

@@ -65,6 +65,8 @@ class JobReport:
     campaign: CampaignView | None
     warnings: tuple[str, ...]
     """Weakened tests, undone work of others, a check that failed from the start, and causes of delays."""
+    undone: str = ""
+    """`undone` or `partly undone` if `convoy undo` has taken back changes of the job."""
 
     @property
     def has_succeeded(self) -> bool:
@@ -125,6 +127,7 @@ def report_of(view: JobView, now: int) -> JobReport:
         conflicts=tuple(task_id for task_id, state in job.tasks.items() if awaits_resolution(state)),
         campaign=view.campaign,
         warnings=tuple(_warnings(view)),
+        undone=view.undone.status if view.undone else "",
     )
 
 

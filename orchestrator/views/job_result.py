@@ -5,14 +5,16 @@ A job, its retries and its follow-ups count as one piece of work while they shar
 
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
-from codeconvoy.orchestrator.views.drafts import rescue_id
+from codeconvoy.orchestrator.views.drafts import DraftDiff, rescue_id
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.lookup import latest_retry, latest_tasks, related_jobs
+from codeconvoy.orchestrator.views.undone import is_undo, takes_back
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -20,6 +22,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
+from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.git.revert import Version, own_steps, reverted
 
 PARTLY_UNDONE = "A part of the job was undone"
@@ -38,6 +41,8 @@ class JobChanges:
     """None if the job has not begun."""
     changes: Sequence[Change] = ()
     """All changes of the workspace."""
+    goal: Sequence[TaskState] = ()
+    """If one goal is meant, its tasks in all of the jobs."""
 
     @property
     def latest(self) -> JobState:
@@ -46,13 +51,17 @@ class JobChanges:
     @property
     def undoes(self) -> Mapping[int, str]:
         """The job that each change of `convoy undo` takes back, by the change's number."""
-        return {
-            change.number: change.reverts for change in self.changes if change.reverts and not change.job_id
-        }
+        return {change.number: change.reverts for change in self.changes if is_undo(change)}
 
     @property
     def own(self) -> list[Change]:
-        """The changes of the jobs, with their rescued drafts and what `convoy undo` has made of them."""
+        """The changes of the jobs, with their rescued drafts and what `convoy undo` has made of them.
+
+        For a goal, the undoes are left out, since they may also be those of other goals.
+        """
+        if self.goal:
+            names = {name for state in self.goal for name in (state.task.task_id, rescue_id(state.task))}
+            return [change for change in self.changes if change.task_id in names]
         job_ids = {job.job_id for job in self.jobs}
         rescued = {rescue_id(state.task) for job in self.jobs for state in job.tasks.values()}
         return [
@@ -107,6 +116,14 @@ class JobDiff:
     """`convoy undo` has taken all of its changes back."""
     notes: tuple[str, ...]
     """Sentences for the user about what the patch lacks, or holds besides."""
+    extras: tuple[str, ...] = ()
+    """A phrase for each piece of other work that `convoy apply` would bring with the patch."""
+    other_jobs: tuple[str, ...] = ()
+    """The ids of the jobs that this work is from."""
+    drafts: tuple[DraftDiff, ...] = ()
+    """The edits that agents have made, and that have not landed."""
+    task_id: str = ""
+    """A task of the goal, if the diff is that of one goal."""
 
 
 class _FileSides(NamedTuple):
@@ -126,6 +143,33 @@ async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
     changes = await _read_changes(fleet, job, jobs)
     retry = latest_retry(changes.latest, jobs)
     return changes if changes.own or retry is changes.latest else await _read_changes(fleet, retry, jobs)
+
+
+async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> JobChanges:
+    """Return the changes of a task's goal. If it has none here, those where it was continued last.
+
+    Raises:
+        BadInput: the task works for the whole job.
+        Unavailable: the projection is too far behind.
+    """
+    if not state.unit:
+        remedy = f"Give the id on a goal's line, or that of the job: {job.job_id[:SHORT_ID]}"
+        raise BadInput("TASK", f"task {state.task.task_id[:SHORT_ID]} belongs to no goal", remedy)
+    jobs = await fleet.jobs().jobs()
+    names = {
+        name for other in job.tasks.values() if other.unit == state.unit for name in task_ids(other.task)
+    }
+
+    def goal_in(member: JobState) -> list[TaskState]:
+        units = {other.unit for other in member.tasks.values() if not names.isdisjoint(task_ids(other.task))}
+        return [other for other in member.tasks.values() if other.unit in units]
+
+    async def read(member: JobState) -> JobChanges:
+        changes = await _read_changes(fleet, member, jobs)
+        return replace(changes, goal=[other for relative in changes.jobs for other in goal_in(relative)])
+
+    changes, (last, _) = await read(job), latest_tasks([*jobs, job])[state.task.task_id]
+    return changes if changes.own or last.job_id == job.job_id else await read(last)
 
 
 async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> JobChanges:
@@ -154,15 +198,30 @@ async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = 
     versions = (
         await _read_versions(fleet, job_changes.workspace, paths, numbers) if job_changes.workspace else {}
     )
-    sides = await asyncio.to_thread(lambda: {path: _sides(versions[path], numbers) for path in paths})
+    kept = _kept_changes(job_changes, paths) if job_changes.goal else dict.fromkeys(paths, numbers)
+    sides = await asyncio.to_thread(lambda: {path: _sides(versions[path], kept[path]) for path in paths})
     changed = {path: file for path, file in sides.items() if file.before.entry != file.after.entry}
-    was_undone, notes = not numbers.isdisjoint(job_changes.undoes), job_changes.notes
-    if was_undone:
-        notes.append(PARTLY_UNDONE if changed else WHOLLY_UNDONE)
+    if job_changes.goal:
+        was_undone = any(change.number not in kept[file.path] for change in own for file in change.files)
+        notes = [f"{'A part of the' if changed else 'The'} goal was undone"] * was_undone
+    else:
+        was_undone = not numbers.isdisjoint(job_changes.undoes)
+        notes = job_changes.notes + [PARTLY_UNDONE if changed else WHOLLY_UNDONE] * was_undone
     if mixed := [path for path, file in changed.items() if file.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)
     return JobDiff(job_changes.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
+
+
+def _kept_changes(job_changes: JobChanges, paths: Sequence[str]) -> dict[str, set[int]]:
+    """Return the changes of each file that `convoy undo` has not taken back."""
+    undoes = [(undo, {file.path for file in undo.files}) for undo in job_changes.changes if is_undo(undo)]
+    kept: dict[str, set[int]] = {path: set() for path in paths}
+    for change in job_changes.own:
+        for file in change.files:
+            if not any(file.path in undone and takes_back(undo, change) for undo, undone in undoes):
+                kept[file.path].add(change.number)
+    return kept
 
 
 async def writer_of(

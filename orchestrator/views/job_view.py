@@ -1,7 +1,8 @@
 """A job, as every front end shows it: its progress, what is on its branch, and why the rest is not."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -13,6 +14,7 @@ from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import TaskHistory, Timeline
 from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.orchestrator.views.undone import UNDONE, UndoneFiles, is_undo, undone_files
 from codeconvoy.orchestrator.views.waiting import (
     NOTHING_OBSERVED,
     Observations,
@@ -21,6 +23,7 @@ from codeconvoy.orchestrator.views.waiting import (
     standstill,
     troubles_of,
 )
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job.cost import job_cost
@@ -41,6 +44,18 @@ class JobView:
     observed: Observations = NOTHING_OBSERVED
     timeline: Timeline | None = None
     """The history of its tasks, which takes a read of the job's whole log."""
+    undone: UndoneFiles | None = None
+    """What `convoy undo` has taken back."""
+
+    @property
+    def status(self) -> str:
+        """The status that people are shown. An undo replaces that of a job that has ended."""
+        return self.undone.status if self.undone and self.job.ended else self.job.status
+
+    @property
+    def undone_tasks(self) -> Mapping[str, str]:
+        """`undone` or `partly undone`, for each task whose changes `convoy undo` has taken back."""
+        return self.undone.tasks if self.undone else {}
 
     def task(self, state: TaskState, began: int = 0) -> TaskView:
         history = self.timeline.tasks.get(state.task.task_id) if self.timeline else None
@@ -129,7 +144,7 @@ class JobView:
     @property
     def files_changed(self) -> dict[str, set[str]]:
         """The files that the authors of each role have changed, without those that were taken back."""
-        taken_back = files_taken_back(self.job)
+        taken_back = self._taken_back()
         by_role: dict[str, set[str]] = {}
         for task_id, state in self.job.tasks.items():
             kept = set(state.changed) - taken_back.get(task_id, set())
@@ -177,8 +192,16 @@ class JobView:
         """The tests that were adapted to the code. They are not findings."""
         return list(dict.fromkeys(name for state in self._not_taken_back() for name in state.changed_tests))
 
-    def _not_taken_back(self) -> list[TaskState]:
+    def _taken_back(self) -> dict[str, set[str]]:
         taken_back = files_taken_back(self.job)
+        for task_id, status in self.undone_tasks.items():
+            if self.undone and (state := self.job.tasks.get(task_id)):
+                kept = () if status == UNDONE else self.undone.left
+                taken_back.setdefault(task_id, set()).update(set(state.changed).difference(kept))
+        return taken_back
+
+    def _not_taken_back(self) -> list[TaskState]:
+        taken_back = self._taken_back()
         return [
             state
             for task_id, state in sorted(self.job.tasks.items(), key=lambda item: item[1].number)
@@ -232,7 +255,25 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
         branch=workspace.base.branch if workspace is not None else "",
         coding_roles={name for name, role in fleet.roles.items() if not role.needs_path},
     )
-    return JobView(job, observed, timeline)
+    # A live view is read several times a second, and an undo is one of the changes that the job lacks.
+    may_be_undone = workspace is not None and workspace.changes - job.since > job.tally.changes
+    undone = (await read_job_views(fleet, [job]))[0].undone if may_be_undone else None
+    return JobView(job, observed, timeline, undone)
+
+
+async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView]:
+    """Return views for a list of jobs. They show what was undone, but not what agents are doing."""
+    by_workspace: dict[str, list[JobState]] = {}
+    for job in jobs:
+        if job.spec is not None and job.tally.changes:
+            by_workspace.setdefault(job.spec.workspace, []).append(job)
+    undone: dict[str, UndoneFiles | None] = {}
+    for workspace, members in by_workspace.items():
+        with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
+            changes = await fleet.workspaces().changes(workspace, min(job.since for job in members))
+            if any(map(is_undo, changes)):
+                undone |= {job.job_id: undone_files(job.job_id, changes) for job in members}
+    return [JobView(job, undone=undone.get(job.job_id)) for job in jobs]
 
 
 async def with_absent_roles(fleet: Fleet, view: JobView) -> JobView:

@@ -7,6 +7,7 @@ from functools import cached_property
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import first_line
+from codeconvoy.orchestrator.views.undone import PARTLY_UNDONE, UNDONE, undone_files
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
@@ -21,6 +22,7 @@ from codeconvoy.schemas.results import Checked, Published
 from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 MAX_LIST_CHARS = 15_000
@@ -40,6 +42,8 @@ class WorkspaceReport:
     published: Published
     landed: Collection[str]
     """The tasks that have changed a file which is in the pull request's diff."""
+    changes: Sequence[Change] = ()
+    """The published changes of the workspace."""
 
     @property
     def is_draft(self) -> bool:
@@ -49,7 +53,9 @@ class WorkspaceReport:
             return True
         if not last.ended and _checks(last) and not self.published.checked_commit:
             return True  # people have put something on the branch since the check
-        return bool(_spec_of(last).retry.follow_up) and not all(goal.state.is_done for goal in self._goals)
+        return bool(_spec_of(last).retry.follow_up) and not all(
+            goal.state.is_done or goal.state is GoalState.UNDONE for goal in self._goals
+        )
 
     def title(self) -> str:
         lines = [goal.title for goal in self._goals if self._has_landed(goal)]
@@ -74,7 +80,7 @@ class WorkspaceReport:
         origins: dict[object, str] = {}
         for job in self.jobs:
             spec = _spec_of(job)
-            for goal in _listed_goals(JobView(job)):
+            for goal in _listed_goals(JobView(job, undone=undone_files(job.job_id, self.changes))):
                 task = goal.authors[0].state.task
                 # A retry does not name the earlier task if that has left no work.
                 subject = (spec.until, spec.goal) if spec.until else (task.role, task.path, task.goal)
@@ -96,8 +102,12 @@ class WorkspaceReport:
         for goal in self._goals:
             path = goal.authors[0].state.task.path
             subject = inline(f"{path}: {goal.title}" if path else goal.title, _LINE_CHARS)
-            if not goal.state.is_done:
+            if goal.state is GoalState.UNDONE:
+                outcome = f": {goal.reason}"
+            elif not goal.state.is_done:
                 outcome = f": not done, {inline(goal.reason, _LINE_CHARS)}"
+            elif goal.detail == PARTLY_UNDONE:
+                outcome = f": {PARTLY_UNDONE}"
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
             yield f"- [{' ' if outcome else 'x'}] {subject} ({inline(goal.role, _LINE_CHARS)}){outcome}"
@@ -110,7 +120,7 @@ class WorkspaceReport:
             # A follow-up has the links of the job that it continues, but no goals of its own.
             for link in spec.pull_request.closes if spec.pull_request else ():
                 needed = [goal for goal in own if link.task in ("", goal.authors[0].state.name)]
-                if any(map(self._has_landed, needed)) and all(goal.state.is_done for goal in needed):
+                if any(map(self._has_landed, needed)) and all(map(_is_complete, needed)):
                     resolved.add(link.issue)
         return sorted(resolved)
 
@@ -170,6 +180,10 @@ def _spec_of(job: JobState) -> JobSpec:
     return job.spec
 
 
+def _is_complete(goal: GoalView) -> bool:
+    return goal.state.is_done and goal.detail != PARTLY_UNDONE
+
+
 def _has_done_its_work(job: JobState) -> bool:
     if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not (job.units or job.campaign.curve):
         return False
@@ -203,7 +217,10 @@ def _listed_goals(view: JobView) -> list[GoalView]:
         return []
     state = GoalState.STOPPED if campaign.left else GoalState.LANDED
     title, reason = first_line(_spec_of(view.job).goal), describe_left(campaign.start, campaign.left)
-    return [GoalView(title, state, reason, goals[0].role, [goal.authors[0] for goal in goals])]
+    if view.status == UNDONE:
+        state, reason = GoalState.UNDONE, UNDONE
+    authors, detail = [goal.authors[0] for goal in goals], view.undone.status if view.undone else ""
+    return [GoalView(title, state, reason, goals[0].role, authors, detail=detail)]
 
 
 def _checks(job: JobState) -> list[tuple[str, Checked]]:

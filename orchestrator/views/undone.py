@@ -1,10 +1,12 @@
-"""Finds out whether a user has taken back the changes of a job."""
+"""Finds out whether a user has taken back the changes of a job, or of some of its goals."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.runtime.projection.protocol import Change
+
+UNDONE, PARTLY_UNDONE = "undone", "partly undone"
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,22 +18,59 @@ class UndoneFiles:
     paths: Sequence[str]
     left: Sequence[str]
     """The files that still hold changes of the job."""
+    tasks: Mapping[str, str]
+    """The status of each task that has lost changes."""
 
     @property
     def status(self) -> str:
-        return "partly undone" if self.left else "undone"
+        return PARTLY_UNDONE if self.left else UNDONE
+
+
+def is_undo(change: Change) -> bool:
+    """Return whether a user has asked for a revert. A job also reverts the work that its reviewers reject."""
+    return bool(change.reverts) and not change.job_id
+
+
+def takes_back(undo: Change, earlier: Change) -> bool:
+    """Return whether a change of `convoy undo` is aimed at an earlier change."""
+    if not is_undo(undo) or earlier.commit or earlier.number > undo.number:
+        return False
+    return earlier.task_id in undo.reverted_tasks if undo.reverted_tasks else earlier.job_id == undo.reverts
 
 
 def undone_files(job_id: str, changes: Sequence[Change]) -> UndoneFiles | None:
-    """Return what was taken back of a job after its end, given the changes since its start."""
-    reverts = [change for change in changes if change.reverts == job_id and not change.job_id]
-    if not reverts:
+    """Return what `convoy undo` has taken back of a job, given the changes since its start."""
+    if not (undoes := [change for change in changes if is_undo(change)]):
         return None
+    own = [change for change in changes if change.job_id == job_id and not change.commit]
+    undoes = [undo for undo in undoes if any(takes_back(undo, change) for change in own)]
+    if not undoes:
+        return None
+    by_task: dict[str, list[Change]] = {}
+    for change in own:
+        by_task.setdefault(change.task_id, []).append(change)
+    changed, left, tasks = _changed_paths(own), set[str](), {}
+    reverted = [(undo, {file.path for file in undo.files}) for undo in undoes]
+    for task_id, landed in by_task.items():
+        written = _changed_paths(landed) & changed
+        last = {file.path: change for change in landed for file in change.files}
+        kept = {
+            path
+            for path in written
+            if not any(path in paths and takes_back(undo, last[path]) for undo, paths in reverted)
+        }
+        left |= kept
+        if kept != written:
+            tasks[task_id] = PARTLY_UNDONE if kept else UNDONE
+    paths = sorted({path for _, paths in reverted for path in paths})
+    return UndoneFiles(undoes[-1], paths, sorted(left), tasks)
+
+
+def _changed_paths(changes: Sequence[Change]) -> set[str]:
+    """Return the files that differ after a series of changes."""
     before: dict[str, Entry | None] = {}
     after: dict[str, Entry | None] = {}
-    for file in (file for change in changes if change.job_id == job_id for file in change.files):
+    for file in (file for change in changes for file in change.files):
         before.setdefault(file.path, file.before)
         after[file.path] = file.after
-    paths = {file.path for change in reverts for file in change.files}
-    left = [path for path in sorted(before) if before[path] != after[path] and path not in paths]
-    return UndoneFiles(reverts[-1], sorted(paths), left)
+    return {path for path in before if before[path] != after[path]}

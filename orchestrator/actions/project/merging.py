@@ -14,6 +14,7 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.merged import touched_paths
 from codeconvoy.workers.git.source import FETCH, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
 
@@ -42,6 +43,8 @@ class MergeTarget:
         self._git_directory = Path(source.opened.path)
 
     def check_idle(self) -> None:
+        if self.current_commit() != self.head:  # as while the user thinks about a question
+            raise BadInput("repository", "HEAD has moved meanwhile", "Run the command again")
         for name, operation in _IN_PROGRESS.items():
             if (self._git_directory / name).exists():
                 raise BadInput("repository", f"a {operation} is in progress", "Finish it: see `git status`")
@@ -124,12 +127,8 @@ class MergeTarget:
 
     def _touched_paths(self, commit: str, base: str | None) -> set[str]:
         """Return the paths that a merge writes or removes, also under the names that `HEAD` has for them."""
-        ours, theirs = (self.repo[commit_id].peel(pygit2.Commit) for commit_id in (self.head, commit))
-        base = base or str(self.repo.merge_base(ours.id, theirs.id))
-        merged = self.repo.merge_trees(self.repo[base].peel(pygit2.Tree), ours.tree, theirs.tree)
-        deltas = merged.diff_to_tree(ours.tree).deltas
-        touched = {os.fsdecode(delta.new_file.raw_path) for delta in deltas}
-        touched |= {side.path for sides in merged.conflicts or () for side in sides if side is not None}
+        base = base or str(self.repo.merge_base(pygit2.Oid(hex=self.head), pygit2.Oid(hex=commit)))
+        touched = touched_paths(self.repo, base, self.head, commit)
         return touched | self._in_moved_folders(base, touched)
 
     def _in_moved_folders(self, base: str, paths: Collection[str]) -> set[str]:

@@ -5,7 +5,12 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 
-from codeconvoy.orchestrator.actions.apply import ApplyOutcome, apply, find_apply_target
+from codeconvoy.orchestrator.actions.apply import (
+    ApplyOutcome,
+    find_applied_work,
+    find_apply_target,
+    prepare_apply,
+)
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
 from codeconvoy.orchestrator.actions.rescue import rescue
@@ -92,7 +97,10 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
     target = await asyncio.to_thread(find_apply_target, await read_job_changes(fleet, job), fleet.cache)
     if target is None or target.branch != form.text("branch"):
         raise BadInput("repository", f"it is not on the branch {form.text('branch')!r}", remedy)
-    applied = await apply(fleet, job, target.root, squash=form.has("squash"))
+    pending = await prepare_apply(fleet, job, target.root, squash=form.has("squash"))
+    if pending.plan.commit != form.text("commit"):
+        raise BadInput("job", "its result has changed since the page was loaded", "Read the page again")
+    applied = await asyncio.to_thread(pending.take_out if form.has("take_out") else pending.apply)
     message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes))
     has_conflicts = applied.outcome is ApplyOutcome.CONFLICTS
     return ActionResult(message, job_url(job.job_id), is_warning=has_conflicts)
@@ -108,7 +116,10 @@ async def open_pull_request(visit: Visit, form: Form) -> ActionResult:
 async def undo_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     undone = await visit.control.steering(visit.fleet).undo(job.job_id)
-    return _published(f"Change {undone.change}: {undone.summary}.\n", undone.published, job.job_id)
+    message = f"Change {undone.change}: {undone.summary}.\n"
+    if visit.options.is_personal and (pending := await find_applied_work(visit.fleet, job, None)):
+        message += f"Your branch {pending.branch} still has this work.\n"
+    return _published(message, undone.published, job.job_id)
 
 
 def _published(before: str, published: str, job_id: str) -> ActionResult:

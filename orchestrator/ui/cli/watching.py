@@ -118,7 +118,7 @@ def _event_lines(
 
 
 def _has_changed(before: JobView, view: JobView) -> bool:
-    return (before.job.facts, before.observed) != (view.job.facts, view.observed)
+    return (before.job.facts, before.observed, before.undone) != (view.job.facts, view.observed, view.undone)
 
 
 async def follow(

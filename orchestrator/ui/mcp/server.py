@@ -142,8 +142,8 @@ def _add_reading_tools(server: MCPServer[None], call: _Call) -> None:
         return await call(lambda calls: calls.status(job, task, offset))
 
     @tool
-    async def diff(job: _Job, offset: _Offset = 0) -> str:
-        """Return what a job has changed so far, as a patch."""
+    async def diff(job: _JobOrTask, offset: _Offset = 0) -> str:
+        """Return what a job or one goal has changed so far, as a patch, and what else applying it brings."""
         return await call(lambda calls: calls.diff(job, offset))
 
     @tool

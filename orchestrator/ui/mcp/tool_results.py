@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.views.goals import GoalState
 from codeconvoy.orchestrator.views.history.history import Causes
 from codeconvoy.orchestrator.views.job_report import JobReport
 from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
@@ -66,6 +67,7 @@ class ToolResults:
         cut: list[str] = []
         jobs = [
             {"job": report.job_id, "status": report.status, "title": self._text(report.title)}
+            | ({"undone": report.undone} if report.undone else {})
             | ({"needs_user": True} if report.requests else {})
             for report in _page(reports, offset, "jobs", cut)
         ]
@@ -118,6 +120,7 @@ class ToolResults:
         own = {
             "job": report.job_id,
             "status": report.status,
+            "undone": report.undone,
             "has_ended": report.has_ended,
             "branch": report.branch,
             "usd": round(report.usd, 2),
@@ -156,7 +159,8 @@ class ToolResults:
 
     def diff(self, diff: JobDiff, offset: int) -> Json:
         """Format a patch from the byte `offset` on, up to the end of a line if it is too long."""
-        patch = self._redact(diff.patch.decode(errors="replace")).encode()
+        whole = b"".join((diff.patch, *(draft.patch for draft in diff.drafts)))
+        patch = self._redact(whole.decode(errors="replace")).encode()
         if offset > len(patch):
             raise BadInput("offset", f"the patch has only {len(patch)} bytes", "Leave it out")
         part, cut = patch[offset : offset + PATCH_BYTES], list[str]()
@@ -167,11 +171,21 @@ class ToolResults:
         if len(diff.files) > GOALS and not offset:
             cut.append(f"{len(diff.files) - GOALS:,} more names of files")
         data = {
+            "apply_also_brings": [
+                self._text(extra, TEXT_BYTES)
+                for extra in _first(diff.extras, "that apply brings", cut, GOALS)
+            ],
             "notes": [self._text(note, TEXT_BYTES) for note in diff.notes],
+            "drafts_at_end_of_patch": [
+                self._text(draft.note, TEXT_BYTES) for draft in _first(diff.drafts, "drafts", cut, GOALS)
+            ],
             "files": [] if offset else [self._text(path) for path in diff.files[:GOALS]],
             "patch": part.decode(errors="replace"),
         }
-        return _result({"job": diff.job.job_id, "files_changed": len(diff.files), "cut": cut}, data)
+        own = {"job": diff.job.job_id, "files_changed": len(diff.files), "cut": cut}
+        if diff.extras:
+            own["next"] = "`convoy apply` brings more than this patch. Tell the user what, before it is run."
+        return _result(own, data)
 
     def causes(self, causes: Causes) -> Json:
         change, cut = causes.change, list[str]()
@@ -238,6 +252,8 @@ def _next_steps(report: JobReport) -> Iterator[str]:
         yield f"Show the user diff, finder and forecast. Only they end the pilot: `convoy approve {short}`."
     if not report.has_ended:
         yield "The job goes on: call wait."
+    elif report.undone == UNDONE:
+        yield "The user has undone the job, so nothing of it is left on its branch."
     elif report.has_succeeded:
         yield "Read the diff. Report any warnings, and its notes, which name what is left undone."
         yield f"If the user wants it merged: `convoy apply {short}`."

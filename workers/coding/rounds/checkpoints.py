@@ -35,22 +35,29 @@ class Checkpoints:
         self._room = 0
         """The bytes that further deltas may take. If they outweigh their whole draft, a new one is cheap."""
 
-    async def store_if_due(self, collect: Callable[[], Awaitable[StoredResult]]) -> None:
-        if time.monotonic() < self._due:
-            return
+    async def store_if_due(
+        self, collect: Callable[[], Awaitable[StoredResult]], is_requested: bool = False
+    ) -> bool:
+        """Store a checkpoint if it is time, or a user waits for it. Return whether the log is up to date."""
+        if time.monotonic() < self._due and not is_requested:
+            return False
         try:
-            await self.store(await collect())
+            return await self.store(await collect())
         except Exception as error:  # noqa: BLE001 - the next checkpoint, or the round's draft, replaces it
             logger.warning("a checkpoint of task %s was not stored: %r", self._task_id, error)
-        self._due = time.monotonic() + self._seconds
+            return False
+        finally:
+            self._due = time.monotonic() + self._seconds
 
-    async def store(self, draft: StoredResult) -> None:
-        """Store a draft, unless it is unchanged or must not be continued."""
-        if not _can_continue(draft) or (self._base is not None and _work_in(draft) == _work_in(self._base)):
-            return
+    async def store(self, draft: StoredResult) -> bool:
+        """Store a draft, unless it is unchanged or must not be continued. Return whether the log has it."""
+        if self._base is not None and _work_in(draft) == _work_in(self._base):
+            return True
+        if not _can_continue(draft):
+            return self._base is None and not draft.left_out  # there is nothing to store yet
         if self._base is not None and _drops_edits(draft, self._base) and self._skipped < MAX_SKIPPED:
             self._skipped += 1
-            return
+            return False
         self._skipped = 0
         base = self._base if self._room > 0 and self._deltas < MAX_DELTAS else None
         records = await asyncio.to_thread(list, split_draft(draft, base))
@@ -60,6 +67,7 @@ class Checkpoints:
         size = sum(len(record.part.content) for record in records if record.part is not None)
         self._base = draft
         self._deltas, self._room = (0, size) if base is None else (self._deltas + 1, self._room - size)
+        return True
 
 
 def _can_continue(draft: StoredResult) -> bool:

@@ -1,6 +1,7 @@
 """Stores in Redis what coding agents are doing, and on which snapshot each has begun."""
 
 import asyncio
+import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -77,6 +78,26 @@ class RedisActivities:
         stored = zip(task_ids, raws, strict=True)
         return {task_id: _ACTIVITIES.decode(raw) for task_id, raw in stored if isinstance(raw, bytes)}
 
+    async def request_draft(self, task_id: str, seconds: float) -> bool:
+        """Ask a running agent's worker to store its draft now. Return whether it has done so in time."""
+        with suppress(RedisError, OSError):  # this includes the timeout
+            async with asyncio.timeout(seconds):
+                await self._redis.set(self._request_key(task_id), 1, ex=math.ceil(seconds) + 1)
+                while await self.read([task_id]):
+                    if not await self._redis.exists(self._request_key(task_id)):
+                        return True
+                    await asyncio.sleep(POLL_SECONDS)
+        return False
+
+    async def is_draft_requested(self, task_id: str) -> bool:
+        with suppress(RedisError, OSError):
+            return bool(await self._redis.exists(self._request_key(task_id)))
+        return False
+
+    async def confirm_draft(self, task_id: str) -> None:
+        with suppress(RedisError, OSError):
+            await self._redis.delete(self._request_key(task_id))
+
     async def begin(self, task: Task, newest: int) -> Begun:
         """Return the start of a task's round: the newest snapshot, unless the round was started before.
 
@@ -90,6 +111,9 @@ class RedisActivities:
             return Begun(int(await self._redis.get(key) or newest), is_again=True)
         except (RedisError, OSError):
             return Begun(newest)
+
+    def _request_key(self, task_id: str) -> str:
+        return f"{self._prefix}:draft-request:{task_id}"
 
     def _key(self, task_id: str) -> str:
         return f"{self._prefix}:activity:{task_id}"

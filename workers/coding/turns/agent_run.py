@@ -94,8 +94,8 @@ class AgentRun:
     refusals: Refusals = field(default_factory=Refusals)
     folders: Sequence[Path] = ()
     """The folders that the fleet writes to on this machine. A full disk there must not end the agent."""
-    checkpoint: Callable[[], Awaitable[None]] | None = None
-    """Called repeatedly while the agent runs, whenever its work could be continued from a draft."""
+    checkpoint: Callable[[bool], Awaitable[bool]] | None = None
+    """`Checkpoints.store_if_due`. Called repeatedly while the agent's work could be continued."""
     _loops: LoopGuard = field(default_factory=LoopGuard)
     _interrupts: int = 0
     _was_nudged: bool = False
@@ -312,7 +312,9 @@ class AgentRun:
         # Before its first step, a program may not have stored the turn's message in its conversation.
         is_continuable = progress.step or not self.program.preset.session
         if self.checkpoint and is_continuable and not find_full_disk(self.folders):
-            await self.checkpoint()
+            is_requested = await self.activities.is_draft_requested(self.task.task_id)
+            if await self.checkpoint(is_requested) and is_requested:
+                await self.activities.confirm_draft(self.task.task_id)
         # Recorded replies match only while the agent sees the same files and messages as before.
         is_replaying = self.is_repeated and not self.calls.has_new_reply
         if not (is_replaying and self.url):

@@ -159,6 +159,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         stamp=proposed.stamp,
         reviewed_by=approval.approvers if approval else (),
         reverts=proposed.result.reverts if isinstance(proposed.result, Worked) else "",
+        reverted_tasks=proposed.result.reverted_tasks if isinstance(proposed.result, Worked) else (),
     )
 
 

@@ -82,6 +82,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """How the change weakens tests or the check."""
     reverts: str = ""
     """The job whose changes it takes back."""
+    reverted_tasks: tuple[str, ...] = ()
+    """The tasks whose changes it takes back; empty: all of that job."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -135,7 +135,7 @@ def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
     It lands unchecked, which spoils a running step of the gate. With a pull request, it would push what the
     user has committed in the meantime.
     """
-    return not work.is_interim and not view.gate.queue and work.pull_request is None
+    return not (work.is_interim or work.skips_ref or view.gate.queue) and work.pull_request is None
 
 
 async def _publish(

@@ -21,7 +21,7 @@ from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullReques
 from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.trees import changed_files
-from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote, link_of, open_remote
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
@@ -43,9 +43,9 @@ class Description(Protocol):
     def sections(self) -> dict[str, str]: ...
 
 
-Describe = Callable[[Sequence[JobState], Published, Collection[str]], Description]
-"""Takes a workspace's jobs, what is published, and the tasks in the diff. The process that hosts the worker
-provides it, so that a pull request shows the same goals as the terminal and the board."""
+Describe = Callable[[Sequence[JobState], Published, Collection[str], Sequence[Change]], Description]
+"""Takes a workspace's jobs, what is published, the tasks in the diff, and the changes. The process that hosts
+the worker provides it, so that a pull request shows the same goals as the terminal and the board."""
 
 
 async def publish_pull_request(
@@ -128,7 +128,7 @@ class _Update:
         changes = await remote.access.workspaces.changes(self._view.name, 0, self._published.change)
         landed = {change.task_id for change in changes if any(file.path in paths for file in change.files)}
         job_ids = dict.fromkeys(filter(None, (*(change.job_id for change in changes), *self.link.jobs)))
-        report = self._describe(await self._read_jobs(list(job_ids)), self._published, landed)
+        report = self._describe(await self._read_jobs(list(job_ids)), self._published, landed, changes)
         if pull is None:
             await self._open(remote, remote.forge, report)
         else:

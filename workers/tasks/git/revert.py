@@ -6,26 +6,23 @@ If later edits of others can't be separated from the job's, the file is left as 
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
 import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
+from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task
 from codeconvoy.workers.git.contents import read_contents
-from codeconvoy.workers.git.incoming import incoming
-from codeconvoy.workers.git.merged import is_merged
-from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
-from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.tasks.git.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
@@ -86,7 +83,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
 
     Raises:
         AgentError: one of several changes has not landed.
-        BadInput: the workspace is not open, or the work was squashed into its ref.
+        BadInput: the workspace is not open, or a user's goal can't be taken back as a whole.
         Unavailable: a content can't be read.
     """
     view = await access.workspaces.view(task.workspace)
@@ -96,7 +93,8 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     own = [
         change
         for change in changes
-        if (change.task_id in work.tasks if work.tasks else change.job_id == work.job_id)
+        if not change.commit  # a person's commit is taken in under the id of the job that finds it
+        and (change.task_id in work.tasks if work.tasks else change.job_id == work.job_id)
     ]
     changed = dict.fromkeys(path for change in own for path, _, _ in change.files)
     paths = [path for path in changed if not work.paths or path in work.paths]
@@ -114,36 +112,20 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
             stayed.append(path)
         elif without.entry != file.entry:
             edits.append(_edit(file, without))
-    if edits and not task.job_id and await asyncio.to_thread(_is_squashed, view, own[0].number, access.cache):
-        reason = f"{view.base.branch} was squashed or rebased into {view.base.ref}"
-        raise BadInput("ref", reason, "Take the work back there, with `git revert`")
+    if stayed and work.tasks and not work.paths and not task.job_id:  # half a goal is of no use
+        reason = f"others have built on {first_names(stayed, _NAMED)}"
+        raise BadInput("TASK", reason, "Undo the later work first, or single files: --file PATH")
     whole = Proposed(
         snapshot=now.number,
         terms=task.terms,
-        result=Worked(reverts=work.job_id, stayed=tuple(stayed)),
+        result=Worked(reverts=work.job_id, reverted_tasks=work.tasks, stayed=tuple(stayed)),
         role=GIT_ROLE,
-        summary=_summary(work, len(edits), stayed),
+        summary=_summary(work, len(edits), stayed, is_by_user=not task.job_id),
     )
     *parts, last = parts_of(edits, MAX_EDITS)
     for part in parts:
         await _land(access, task, msgspec.structs.replace(whole, edits=tuple(part)))
     return msgspec.structs.replace(whole, edits=tuple(last))
-
-
-def _is_squashed(view: WorkspaceView, change: int, cache: Path) -> bool:
-    """Return whether the ref has a change under another commit id. Publishing would then take it in again."""
-    published = view.published
-    if published is None or published.change < change:
-        return False
-    try:
-        source = open_source(view.base.repository, view.base.ref, cache)
-    except (BadInput, Unavailable):  # the ref is gone, or publishing will report the cause
-        return False
-    repo, last = source.repo, published.commit
-    # A branch that was really merged, or whose changes cancel out, brings the ref nothing.
-    return (
-        last in repo and is_merged(repo, last, source.commit) and bool(incoming(repo, last, [source.commit]))
-    )
 
 
 async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:
@@ -191,9 +173,10 @@ def _edit(file: SeenFile, without: Version) -> Edit:
     )
 
 
-def _summary(work: RevertWork, count: int, stayed: Sequence[str]) -> str:
+def _summary(work: RevertWork, count: int, stayed: Sequence[str], *, is_by_user: bool) -> str:
     files = "1 file" if count == 1 else f"{count} files"
-    done = f"undo {files} of job {work.job_id[:8]}" if count else "nothing to undo"
+    owner = f"task {work.tasks[0][:8]}" if work.tasks and is_by_user else f"job {work.job_id[:8]}"
+    done = f"undo {files} of {owner}" if count else "nothing to undo"
     if not stayed:
         return done
     named = ", ".join(stayed[:_NAMED]) + (" …" if len(stayed) > _NAMED else "")

@@ -6,9 +6,8 @@ from functools import partial
 from codeconvoy.orchestrator.ui.board.visit import QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.lookup import continuations, job_families
-from codeconvoy.orchestrator.views.undone import undone_files
 from codeconvoy.schemas.job.state import JobState
 
 JOBS_PER_PAGE = 50
@@ -46,14 +45,4 @@ async def show(visit: Visit) -> PageView:
 
 async def _read_undone(visit: Visit, jobs: Sequence[JobState]) -> Mapping[str, str]:
     """Return the status of each of these jobs that was undone, by its id."""
-    starts: dict[str, int] = {}
-    for job in jobs:
-        if job.ended and job.spec is not None and job.tally.changes:
-            starts[job.spec.workspace] = min(job.since, starts.get(job.spec.workspace, job.since))
-    statuses = {}
-    for workspace, since in starts.items():
-        changes = await visit.fleet.workspaces().changes(workspace, since)
-        for job_id in {change.reverts for change in changes if change.reverts}:
-            if (undone := undone_files(job_id, changes)) is not None:
-                statuses[job_id] = undone.status
-    return statuses
+    return {view.job.job_id: view.status for view in await read_job_views(visit.fleet, jobs) if view.undone}

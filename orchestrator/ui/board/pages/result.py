@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from codeconvoy.orchestrator.actions.apply import ApplyTarget, find_apply_target
+from codeconvoy.orchestrator.actions.diff import read_result_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import (
@@ -20,7 +21,6 @@ from codeconvoy.orchestrator.views.job_result import (
     PARTLY_UNDONE,
     WHOLLY_UNDONE,
     JobChanges,
-    diff_of,
     read_job_changes,
     writer_of,
 )
@@ -44,6 +44,8 @@ class ShownResult:
     unread: str
     """Why the diff can't be read now; empty if it can."""
     notes: Sequence[str]
+    extras: Sequence[str]
+    """The other work that applying the result brings."""
     weakening: Sequence[TaskState]
     undone: Mapping[str, UndoneFiles]
     """By the id of each job that was undone."""
@@ -64,16 +66,18 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
         return None
     unread, loaded, own = "", None, changes.own
     wait_seconds = WAIT_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
+    may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
+    target = await asyncio.to_thread(find_apply_target, changes, visit.fleet.cache) if may_apply else None
     try:
-        version = own[-1].number, tuple(changes.notes)
+        tips = changes.workspace.published, target and (target.head, target.plan.commit)
+        version = own[-1].number, tuple(changes.notes), tips
         loaded = await visit.session.cached_slowly(
             ("result", job.job_id), version, partial(_read_diff, changes), wait_seconds
         )
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
-    files, notes = loaded or ([], changes.notes)
+    files, notes, extras = loaded or ([], changes.notes, ())
     diff, published = diff_section(visit, "result", files), changes.workspace.published
-    may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
     undone = {
         member.job_id: undo
         for member in changes.jobs
@@ -86,20 +90,26 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
         is_reading=loaded is None and not unread,
         unread=unread,
         notes=notes,
-        weakening=[state for member in changes.jobs for state in JobView(member).weakening_tasks],
+        extras=extras,
+        weakening=[
+            state
+            for member in changes.jobs
+            for state in JobView(member, undone=undone.get(member.job_id)).weakening_tasks
+        ],
         undone=undone,
         jobs=len(changes.jobs),
         is_settled=all(member.ended for member in changes.jobs),
         branch=changes.workspace.base.branch,
         pull_request=published.pull_request if published else None,
-        target=await asyncio.to_thread(find_apply_target, changes, visit.fleet.cache) if may_apply else None,
+        target=target,
         recipient=await _read_recipient(visit, changes, diff),
     )
 
 
-async def _read_diff(changes: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str]]:
-    diff = await diff_of(fleet, changes, with_binary=False)
-    return await asyncio.to_thread(split_diff, diff.patch.decode(errors="replace")), list(diff.notes)
+async def _read_diff(changes: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str], Sequence[str]]:
+    diff = await read_result_diff(fleet, changes, with_binary=False)
+    files = await asyncio.to_thread(split_diff, diff.patch.decode(errors="replace"))
+    return files, list(diff.notes), diff.extras
 
 
 async def _read_recipient(visit: Visit, changes: JobChanges, diff: DiffSection) -> Recipient | None:

@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.cost import spending
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -54,7 +54,7 @@ def jobs(output: OutputOption = Output.TEXT) -> None:
     """
 
     async def work(fleet: Fleet) -> None:
-        views = [JobView(job) for job in await fleet.jobs().jobs()]
+        views = await read_job_views(fleet, await fleet.jobs().jobs())
         if output is Output.JSON:
             print_json([job_json(view, now_ms()) for view in views])
             return
@@ -69,7 +69,7 @@ def _row(view: JobView, id_length: int) -> tuple[str, ...]:
     job = view.job
     return (
         job.job_id[:id_length],
-        str(job.status),
+        str(view.status),
         duration(view.elapsed_seconds(now_ms())),
         str(job.tally.changes),
         str(job.tally.conflicts),

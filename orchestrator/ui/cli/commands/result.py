@@ -1,18 +1,22 @@
 """`convoy diff` and `convoy apply`: show the result of a job, and bring it into the current branch."""
 
 import sys
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, apply
+from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, PendingApply, prepare_apply
+from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
-from codeconvoy.orchestrator.ui.cli.arguments import JobId
+from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
+    is_attended,
     print_content,
     print_json,
     print_note,
@@ -21,14 +25,20 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
-from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import JobSpec
+
+if TYPE_CHECKING:
+    from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
 
-def show_diff(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
-    """Show what a job has changed.
+def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:
+    """Show what a job, or one of its goals, has changed.
 
-    Its retries and follow-ups are included, and the work of other jobs on the same branch is not.
+    Its retries and follow-ups are included, and then the edits of its running agents. Other work that
+    `convoy apply` would bring is named first.
 
     ```sh
     convoy diff
@@ -36,20 +46,45 @@ def show_diff(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
     ```
     """
     is_for_reader = output is Output.TEXT and sys.stdout.isatty()
-
-    async def work(fleet: Fleet) -> JobDiff:
-        return await read_job_diff(fleet, await find_job(fleet.jobs(), job), with_binary=not is_for_reader)
-
-    diff = with_fleet(work)
+    diff = with_fleet(lambda fleet: read_diff(fleet, job, Path.cwd(), with_binary=not is_for_reader))
     if output is Output.JSON:
-        values = {"job_id": diff.job.job_id, "files": diff.files, "is_undone": diff.is_undone}
-        print_json({**values, **text_json("diff", diff.patch), "notes": diff.notes})
+        print_json(_diff_json(diff))
         return
+    _print_extras("`convoy apply` brings more than this diff:", diff.extras)
     print_content(diff.patch, coloured)
-    if not diff.files and not diff.is_undone:
-        print_note(f"Job {diff.job.job_id[:SHORT_ID]} has changed nothing")
+    for draft in diff.drafts:
+        print_note(draft.note)
+        print_content(draft.patch, coloured)
+    if not (diff.files or diff.is_undone or diff.drafts):
+        subject = f"Task {diff.task_id[:SHORT_ID]}" if diff.task_id else f"Job {diff.job.job_id[:SHORT_ID]}"
+        print_note(f"{subject} has changed nothing")
     for note in diff.notes:
         print_note(note)
+    if diff.extras and is_for_reader and diff.patch.count(b"\n") > stdout().height // 2:
+        _print_extras("As noted above, `convoy apply` also brings:", diff.extras)  # that has scrolled away
+
+
+def _diff_json(diff: JobDiff) -> dict[str, object]:
+    drafts = [
+        {"task_id": draft.task_id, "is_current": draft.is_current, **text_json("diff", draft.patch)}
+        for draft in diff.drafts
+    ]
+    return {
+        "job_id": diff.job.job_id,
+        "task_id": diff.task_id,
+        "files": diff.files,
+        "is_undone": diff.is_undone,
+        **text_json("diff", diff.patch),
+        "notes": diff.notes,
+        "apply_also_brings": diff.extras,
+        "other_jobs": diff.other_jobs,
+        "drafts": drafts,
+    }
+
+
+def _print_extras(heading: str, extras: Sequence[str]) -> None:
+    if extras:
+        print_note("\n".join((heading, *(f"  {extra}" for extra in extras))))
 
 
 def apply_job(
@@ -59,8 +94,8 @@ def apply_job(
 ) -> None:
     """Merge the result of a job into the current branch.
 
-    Nothing is done if that would touch uncommitted work. Conflicts are left as git leaves them, and the exit
-    code is then 1.
+    If other jobs would come along, a terminal asks first, and offers this job alone. Nothing is done if that
+    would touch uncommitted work. Conflicts are left as git leaves them, and the exit code is then 1.
 
     ```sh
     convoy apply
@@ -68,10 +103,49 @@ def apply_job(
     ```
     """
 
-    async def work(fleet: Fleet) -> Applied:
-        return await apply(fleet, await find_job(fleet.jobs(), job), Path.cwd(), squash=squash)
+    async def work(fleet: Fleet) -> PendingApply:
+        owner, state = await find_job_or_task(fleet.jobs(), job)
+        if state is not None:
+            remedy = f"Drop other goals with `convoy undo TASK`, then: convoy apply {owner.job_id[:SHORT_ID]}"
+            raise BadInput("job", f"{job!r} is a task, and only a whole job is applied", remedy)
+        return await prepare_apply(fleet, owner, Path.cwd(), squash=squash)
 
-    applied = with_fleet(work)
+    pending = with_fleet(work)
+    can_ask = output is Output.TEXT and is_attended()
+    is_alone = can_ask and bool(pending.plan.other_jobs) and not pending.is_undone and _asks_for_job_alone(pending)
+    report_applied(pending.apply_alone(_check_here) if is_alone else pending.apply(), output)
+
+
+def _asks_for_job_alone(pending: PendingApply) -> bool:
+    """Ask the user what to apply.
+
+    Raises:
+        typer.Abort: they want nothing.
+    """
+    short = pending.changes.latest.job_id[:SHORT_ID]
+    _print_extras(f"With job {short}, {pending.branch} would also get:", pending.plan.extras)
+    if not pending.can_separate:
+        print_note(f"The job alone conflicts with {pending.branch}.")
+        return not typer.confirm("Apply all of it?", abort=True, err=True)
+    while True:
+        answer = typer.prompt("Apply this [j]ob alone, [a]ll of it, or [n]othing?", "n", err=True).lower()
+        if answer in ("n", "no", "nothing"):
+            raise typer.Abort
+        if answer in ("j", "job", "alone", "a", "all"):
+            return answer not in ("a", "all")
+
+
+def _check_here(spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
+    # Both are slow to import.
+    from codeconvoy.orchestrator.actions.project.commit_check import check_commit
+    from codeconvoy.orchestrator.ui.cli.command_text import printed_log
+
+    print_note("Running the check on this job alone…")
+    return check_commit(load_settings(), printed_log(), spec, root, commit)
+
+
+def report_applied(applied: Applied, output: Output) -> None:
+    """Print the result, and exit with 1 if it has conflicts."""
     if output is Output.JSON:
         print_json(applied)
     else:

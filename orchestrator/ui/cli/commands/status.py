@@ -37,8 +37,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.goals import goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
+from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -74,8 +75,7 @@ def status(output: OutputOption = Output.TEXT) -> None:
         if link is not None:
             _print_row("board", link.to())
     has_jobs = has_fleet(settings) or has_history(settings)
-    jobs = with_fleet(_read_jobs, may_linger=False) if has_jobs else ()
-    shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
+    jobs, shown = with_fleet(_read_shown_jobs, may_linger=False) if has_jobs else ((), ())
     if output is Output.JSON:
         print_json(
             {
@@ -83,29 +83,31 @@ def status(output: OutputOption = Output.TEXT) -> None:
                 "stops_in_seconds": left,
                 "pid": process and process.pid,
                 "board": link and link.to(),
-                "jobs": [job_json(JobView(job), now_ms()) for job in shown],
+                "jobs": [job_json(view, now_ms()) for view in shown],
             }
         )
         return
     continued = {job.spec.retry.job for job in jobs if job.spec}
-    for job in shown:
+    for view in shown:
         for number, line in enumerate(
-            job_lines(job, continued, is_served=kind != "stopped" and left is None)
+            job_lines(view, continued, is_served=kind != "stopped" and left is None)
         ):
-            _print_row("" if number else job.job_id[:SHORT_ID], line)
+            _print_row("" if number else view.job.job_id[:SHORT_ID], line)
     if not shown:
         _print_row("jobs", "none")
 
 
-def job_lines(job: JobState, continued: Collection[str], *, is_served: bool) -> Iterator[str]:
+def job_lines(view: JobView, continued: Collection[str], *, is_served: bool) -> Iterator[str]:
+    job = view.job
     yield short_goal(goal_of(job.spec)) if job.spec else "refused"
-    view = JobView(job)
     progress = headline(view, goals_of(view), now_ms(), width=0).plain
     yield f"{job.status} · {progress}" if job.status is JobStatus.RUNNING else progress
     if job.published is not None and job.published.commits:
         yield f"branch {job.published.branch}"
     if job.job_id in continued:
         yield "continued by a later job"
+        return
+    if view.status == UNDONE:
         return
     for request in requests_of(view):
         yield from str(request).splitlines()
@@ -156,6 +158,13 @@ def down() -> None:
 
 async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
     return await fleet.jobs().jobs()
+
+
+async def _read_shown_jobs(fleet: Fleet) -> tuple[Sequence[JobState], Sequence[JobView]]:
+    """Return all jobs, and views of the open and the latest ones."""
+    jobs = await _read_jobs(fleet)
+    shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
+    return jobs, await read_job_views(fleet, shown)
 
 
 async def _cancel_jobs(fleet: Fleet, roles: Collection[str]) -> list[str]:

@@ -1,14 +1,20 @@
-"""`convoy undo`: takes the changes of a job back, by a change of its own."""
+"""`convoy undo`: takes the changes of a job or a goal back, by a change of its own."""
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.arguments import JobId
+from codeconvoy.orchestrator.actions.apply import PendingApply, find_applied_work
+from codeconvoy.orchestrator.actions.undo import Undone
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
+from codeconvoy.orchestrator.ui.cli.commands.result import report_applied
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
+    is_attended,
     print_json,
     stdout,
     terminal_control,
@@ -17,25 +23,41 @@ from codeconvoy.orchestrator.ui.cli.common import (
 
 
 def undo_job(
-    job: JobId = None,
+    job: JobOrTaskId = None,
     files: Annotated[
         list[str] | None, typer.Option("--file", help="Only this file; can be repeated.")
     ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Take back the changes of a job.
+    """Take back the changes of a job, or of one of its goals.
 
-    Changes of others stay. The result is published to the branch.
+    Changes of others stay. The gate checks the rest, which is published to the result branch. If your own
+    branch has the work, a terminal offers to take it out.
 
     ```sh
     convoy undo
+    convoy undo 8680e1
     convoy undo 5f0c --file src/app.py
     ```
     """
     control = terminal_control()
-    done = with_fleet(lambda fleet: control.steering(fleet).undo(job, files or ()), writes=True)
+
+    async def work(fleet: Fleet) -> tuple[Undone, PendingApply | None]:
+        undone = await control.steering(fleet).undo(job, files or ())
+        return undone, await find_applied_work(fleet, undone.job, Path.cwd())
+
+    done, pending = with_fleet(work, writes=True)
     if output is Output.JSON:
-        print_json({"change": done.change, "summary": done.summary, "published": done.published})
+        values = {"change": done.change, "summary": done.summary, "published": done.published}
+        print_json({**values, "still_on": pending.branch if pending else ""})
         return
     stdout().print(plain(f"change {done.change}: {done.summary}"))
     stdout().print(plain(done.published), soft_wrap=True)
+    if pending is None:
+        return
+    fact = plain(f"Your branch {pending.branch} still has this work.")
+    if is_attended() and typer.confirm(f"{fact} Take it out, by a new commit?", err=True):
+        report_applied(pending.take_out(), output)
+    else:
+        command = f"convoy apply {done.job.job_id[:SHORT_ID]}"
+        stdout().print(f"{fact} To take it out: {command}", soft_wrap=True)

@@ -25,6 +25,7 @@ MARKS = {
     GoalState.WORKING: ("●", "cyan"),
     GoalState.LANDING: ("◆", "blue"),
     GoalState.STOPPED: ("■", "dim"),
+    GoalState.UNDONE: ("↶", "dim"),
     GoalState.LANDED: ("✓", "green"),
     GoalState.DONE: ("✓", "green"),
     GoalState.WAITING: ("○", "dim"),
@@ -62,9 +63,8 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     job, gate, counts = view.job, view.observed.gate, Counter(goal.state for goal in goals)
     parts = []
     if job.status is not JobStatus.RUNNING:
-        parts.append(
-            Text(job.status, {JobStatus.SUCCEEDED: "green", JobStatus.ENDING: ""}.get(job.status, "red"))
-        )
+        style = {JobStatus.SUCCEEDED: "green", JobStatus.ENDING: ""}.get(job.status, "red")
+        parts.append(Text(view.status, "" if view.undone else style))
     if (campaign := view.campaign) is not None:
         parts.append(Text(count_line(campaign)))
     elif goals:

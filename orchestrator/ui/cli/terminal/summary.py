@@ -42,7 +42,7 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
     """
     job = view.job
     yield "job", job.job_id
-    yield "status", str(job.status)
+    yield "status", str(view.status)
     yield "reason", plain(job.reason)
     yield from _commands(job)
     if job.spec is not None and job.spec.plan_only and job.planned is not None:

@@ -7,14 +7,23 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, ApplyTarget, apply, find_apply_target
+from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, find_applied_work, find_apply_target, prepare_apply
+from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.goals import goals_of
+from codeconvoy.orchestrator.views.job_view import read_job_views
+from codeconvoy.orchestrator.views.job_report import report_of
+from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
+from codeconvoy.schemas.results import CheckOutcome
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from dataclasses import replace
 from codeconvoy.orchestrator.actions.undo import undo
 from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_changes, read_job_diff
 from codeconvoy.orchestrator.views.undone import undone_files
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import JobSpec, Pipeline, Retry, TaskSpec
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
 
@@ -36,11 +45,27 @@ def run(jobs: DailyJobs, path: str, text: str, **fields) -> JobState:
 
 
 def applied(jobs: DailyJobs, job: JobState, directory: Path | None = None, squash: bool = False) -> Applied:
-    return jobs.wait(apply(jobs.fleet, job, directory, squash=squash))
+    return jobs.wait(prepare_apply(jobs.fleet, job, directory, squash=squash)).apply()
 
 
-def diff(jobs: DailyJobs, job: JobState) -> JobDiff:
-    return jobs.wait(read_job_diff(jobs.fleet, job))
+def diff(jobs: DailyJobs, job: JobState | str | None, directory: Path | None = None) -> JobDiff:
+    wanted = job.job_id if isinstance(job, JobState) else job
+    return jobs.wait(read_diff(jobs.fleet, wanted, directory or jobs.repo))
+
+
+def goals(jobs: DailyJobs, *edits: tuple[str, str]) -> JobState:
+    """Run one job with a goal for each file and text."""
+    spec = JobSpec(
+        repository=str(jobs.repo),
+        workspace="w",
+        tasks=tuple(TaskSpec(role="writer", path=path, goal=text) for path, text in edits),
+        pipeline=Pipeline(generate=(), review=(), test=()),
+    )
+    return jobs.wait(jobs.fleet.do("j", spec))
+
+
+def task_of(job: JobState, path: str):
+    return next(state for state in job.tasks.values() if state.task.path == path)
 
 
 @BOTH_WAYS
@@ -115,7 +140,7 @@ def test_commits_of_the_branch_on_which_the_job_began_are_named(jobs):
     job = run(jobs, "a.txt", "1\n")
     git(jobs.repo, "switch", "main")
     (note,) = applied(jobs, job, squash=True).notes
-    assert note.endswith("1 other commit: “Work in progress”")
+    assert note.endswith("1 other commit (“Work in progress”), in draft.txt")
 
 
 def test_a_partial_clone_that_lacks_the_base_is_refused(jobs, tmp_path):
@@ -244,9 +269,9 @@ def test_the_default_target_is_the_current_branch_of_the_repository(jobs):
     def target():
         return find_apply_target(jobs.wait(read_job_changes(jobs.fleet, job)), jobs.fleet.cache)
 
-    assert target() == ApplyTarget(jobs.repo, "main", is_applied=False)
+    assert (target().root, target().branch, target().plan.is_applied) == (jobs.repo, "main", False)
     applied(jobs, job, squash=True)
-    assert target().is_applied
+    assert target().plan.is_applied
     git(jobs.repo, "switch", "--detach")
     assert target() is None
 
@@ -264,3 +289,149 @@ def test_a_job_counts_as_undone_only_if_none_of_its_files_is_left(jobs):
     further = msgspec.structs.replace(own, files=(own.files[0]._replace(path="b.txt"),))
     partly = undone_files(job.job_id, [own, further, revert])
     assert (partly.status, partly.paths, partly.left) == ("partly undone", ["a.txt"], ["b.txt"])
+
+
+@pytest.mark.parametrize("where", ["repository", "clone", "elsewhere"])
+def test_diff_names_every_file_that_apply_then_changes(jobs, tmp_path, where):
+    repo = jobs.repo
+    git(tmp_path, "clone", "--no-local", str(repo), "clone")
+    rejected, undone = run(jobs, "a.txt", "bad\n"), run(jobs, "c.txt", "gone\n")
+    jobs.wait(undo(jobs.fleet, undone, ()))
+    job = run(jobs, "c.txt", "3\n")
+    git(repo, "switch", job.published.branch)
+    (repo / "slipped.txt").write_text("x")
+    git(repo, "add", ".")
+    git(repo, "commit", "--amend", "--no-edit")
+    git(repo, "switch", "main")
+    tree = tmp_path / "clone" if where == "clone" else repo
+    shown, head = diff(jobs, None, tmp_path if where == "elsewhere" else tree), git(tree, "rev-parse", "HEAD")
+    assert (shown.files, shown.other_jobs) == (("c.txt",), (rejected.job_id,))
+    assert [extra.rpartition(", in ")[2] for extra in shown.extras] == ["a.txt", "slipped.txt"]
+    assert applied(jobs, job, tree).other_jobs == shown.other_jobs
+    assert git(tree, "diff", "--name-only", head).split() == ["a.txt", "c.txt", "slipped.txt"]
+    assert diff(jobs, job, tree).extras == ()
+
+
+def test_a_job_alone_is_checked_as_it_is_committed_and_the_other_job_is_kept(jobs):
+    repo, other, job = jobs.repo, run(jobs, "a.txt", "1\n"), run(jobs, "c.txt", "3\n")
+    head, checked = commit(repo, {"mine.txt": b"mine\n"}), []
+    pending = jobs.wait(prepare_apply(jobs.fleet, job))
+    with_check = msgspec.structs.replace(job, spec=msgspec.structs.replace(job.spec, check="make test"))
+    pending = replace(pending, changes=replace(pending.changes, jobs=[with_check]))
+
+    def passing(spec, root, commit_id):
+        checked.append(texts_of(root, commit_id))
+        return CommandOutcome(CheckOutcome.PASSED)
+
+    with pytest.raises(BadInput, match="alone does not pass the check: no a"):
+        pending.apply_alone(lambda *_: CommandOutcome(CheckOutcome.FAILED, cause="no a"))
+    assert (git(repo, "rev-parse", "HEAD"), git(repo, "status", "--porcelain")) == (head, "")
+    pending.apply_alone(passing)
+    assert checked == [texts_of(repo, "main")] == [{**FILES, "c.txt": "3\n", "mine.txt": "mine\n"}]
+    assert applied(jobs, job).outcome is ApplyOutcome.ALREADY_APPLIED
+    applied(jobs, other)
+    assert texts_of(repo, "main") == {**checked[0], "a.txt": "1\n"}
+
+
+def test_a_job_that_builds_on_another_is_not_offered_alone(jobs):
+    run(jobs, "a.txt", "1\n")
+    assert not jobs.wait(prepare_apply(jobs.fleet, run(jobs, "a.txt", "2\n"))).can_separate
+
+
+def test_nothing_is_applied_if_head_has_moved_since_the_question(jobs):
+    pending = jobs.wait(prepare_apply(jobs.fleet, run(jobs, "a.txt", "1\n")))
+    commit(jobs.repo, {"mine.txt": b"mine\n"})
+    with pytest.raises(BadInput, match="HEAD has moved"):
+        pending.apply()
+
+
+@pytest.mark.parametrize("has_later_job", [False, True])
+@pytest.mark.parametrize("by", ["take_out", "apply"])
+@pytest.mark.parametrize("how", ["merge", "squash", "by hand", "alone"])
+def test_undone_work_is_taken_out_of_the_branch_that_has_it(jobs, how, by, has_later_job):
+    repo = jobs.repo
+    if how == "alone":
+        run(jobs, "rejected.txt", "no\n")
+    job = run(jobs, "a.txt", "1\n")
+    if has_later_job:
+        run(jobs, "later.txt", "no\n")
+    if how == "by hand":
+        commit(repo, {"a.txt": b"1\n"})
+    elif how == "alone":
+        assert "nothing has tested it" in jobs.wait(prepare_apply(jobs.fleet, job)).apply_alone(None).notes[-1]
+    else:
+        applied(jobs, job, squash=how == "squash")
+    commit(repo, {"mine.txt": b"mine\n"})
+    jobs.wait(undo(jobs.fleet, job, ()))
+    assert "main still has work" in diff(jobs, job).notes[-1]
+    pending = jobs.wait(find_applied_work(jobs.fleet, job, repo))
+    (repo / "a.txt").write_text("precious\n")
+    with pytest.raises(BadInput, match=r"overwritten: a\.txt"):
+        getattr(pending, by)()
+    git(repo, "checkout", "a.txt")
+    getattr(pending, by)()
+    assert texts_of(repo, "main") == {**FILES, "mine.txt": "mine\n"}
+    assert jobs.wait(find_applied_work(jobs.fleet, job, repo)) is None
+
+
+def test_a_branch_that_never_had_the_work_is_not_said_to_have_it(jobs):
+    job = run(jobs, "a.txt", "1\n")
+    commit(jobs.repo, {"a.txt": b"uno\n"})
+    jobs.wait(undo(jobs.fleet, job, ()))
+    assert jobs.wait(find_applied_work(jobs.fleet, job, jobs.repo)) is None
+
+
+def test_an_undo_leaves_the_commits_that_its_job_has_taken_in(jobs):
+    run(jobs, "a.txt", "1\n")
+    commit(jobs.repo, {"mine.txt": b"mine\n"})
+    job = run(jobs, "c.txt", "3\n")
+    jobs.wait(undo(jobs.fleet, job, ()))
+    assert texts_of(jobs.repo, job.published.branch) == {**FILES, "a.txt": "1\n", "mine.txt": "mine\n"}
+
+
+@BOTH_WAYS
+def test_one_goal_is_read_and_dropped_and_the_rest_is_applied(jobs, squash):
+    job = goals(jobs, ("a.txt", "1\n"), ("c.txt", "3\n"))
+    dropped = task_of(job, "a.txt")
+    short = dropped.task.task_id[:6]
+    assert diff(jobs, short).files == ("a.txt",)
+    jobs.wait(undo(jobs.fleet, job, (), dropped))
+    assert diff(jobs, short).is_undone and not diff(jobs, task_of(job, "c.txt").task.task_id).is_undone
+    assert (diff(jobs, None).files, diff(jobs, None).extras) == (("c.txt",), ())
+    applied(jobs, job, squash=squash)
+    assert texts_of(jobs.repo, "main") == {**FILES, "c.txt": "3\n"}
+
+
+def test_a_goal_is_dropped_with_its_follow_up_and_only_as_a_whole(jobs):
+    job = goals(jobs, ("a.txt", "1\n"), ("c.txt", "3\n"))
+    first = task_of(job, "a.txt")
+    continued = Retry(tasks=(RetriedTask(index=0, continues=(first.task.task_id,)),), follow_up="f")
+    run(jobs, "more.txt", "4\n", workspace="w", retry=continued)
+    assert diff(jobs, first.task.task_id).files == ("a.txt", "more.txt")
+    later = run(jobs, "a.txt", "9\n", workspace="w")
+    with pytest.raises(BadInput, match=r"others have built on a\.txt"):
+        jobs.wait(undo(jobs.fleet, job, (), first))
+    assert "more.txt" in texts_of(jobs.repo, job.published.branch)
+    jobs.wait(undo(jobs.fleet, later, ()))
+    jobs.wait(undo(jobs.fleet, job, (), first))
+    assert texts_of(jobs.repo, job.published.branch) == {**FILES, "c.txt": "3\n"}
+
+
+def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
+    job = goals(jobs, ("a.txt", "1\n"), ("c.txt", "3\n"))
+
+    def shown():
+        (view,) = jobs.wait(read_job_views(jobs.fleet, [job]))
+        values, report = job_json(view, 0), report_of(view, 0)
+        assert values["status"] == report.status == "succeeded"  # programs rely on it
+        assert report.undone == (values["undone"]["status"] if values["undone"] else "")
+        return view.status, [goal.state for goal in goals_of(view)], report.files
+
+    assert shown() == ("succeeded", ["landed", "landed"], ("a.txt", "c.txt"))
+    jobs.wait(undo(jobs.fleet, job, (), task_of(job, "a.txt")))
+    assert shown() == ("partly undone", ["undone", "landed"], ("c.txt",))
+    changes = jobs.wait(read_job_changes(jobs.fleet, job)).changes
+    body = WorkspaceReport([job], job.published, job.tasks.keys(), changes).sections()["goals"]
+    assert [(line[:5], line.endswith("undone")) for line in body.split("\n")[2:]] == [("- [ ]", True), ("- [x]", False)]
+    jobs.wait(undo(jobs.fleet, job, ()))
+    assert shown() == ("undone", ["undone", "undone"], ())

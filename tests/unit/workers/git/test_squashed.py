@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.schemas.proposals import Proposed, Void
-from codeconvoy.schemas.tasks import RevertWork
+from codeconvoy.schemas.tasks import PublishWork, RevertWork
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.git_world import GitWorld
@@ -43,10 +43,11 @@ def test_a_later_edit_of_squashed_work_reaches_the_ref(repo, world, text, is_ref
     assert texts_of(repo, "main").get("new") == text
 
 
-def test_squashed_work_is_not_reported_as_undone(repo, world):
+def test_the_squash_of_undone_work_does_not_bring_it_back(repo, world):
     squash(repo)
-    answer, _ = world.do(UNDO, job="")
-    assert isinstance(answer, Void) and "git revert" in answer.reason
+    world.do(UNDO, job="")
+    world.do(PublishWork(skips_ref=True))
+    assert "new" not in texts_of(repo, "out")
 
 
 def test_merged_work_can_be_undone(repo, world):

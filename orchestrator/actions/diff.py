@@ -1,0 +1,84 @@
+"""Reads what `convoy diff` shows: the changes and drafts of a job or goal, and what else `apply` brings."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from codeconvoy.orchestrator.actions.apply import preview_apply
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.drafts import DraftDiff, read_draft_diff
+from codeconvoy.orchestrator.views.job_result import (
+    JobChanges,
+    JobDiff,
+    diff_of,
+    read_goal_changes,
+    read_job_changes,
+)
+from codeconvoy.orchestrator.views.lookup import find_job_or_task, latest_tasks
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.workers.coding.turns.activities import RedisActivities
+
+
+async def read_diff(
+    fleet: Fleet, wanted: str | None, directory: Path, *, with_binary: bool = True
+) -> JobDiff:
+    """Return the diff of a job, or of the goal of a task. `directory` is where the user would apply it.
+
+    Raises:
+        BadInput: there is no such job or goal.
+        Unavailable: the content of a file can't be read.
+    """
+    job, state = await find_job_or_task(fleet.jobs(), wanted)
+    if state is None:
+        changes = await read_job_changes(fleet, job)
+        diff = await read_result_diff(fleet, changes, directory, with_binary=with_binary)
+        unfinished = await _open_authors(fleet, changes.jobs)
+    else:
+        changes = await read_goal_changes(fleet, job, state)
+        diff, short = await diff_of(fleet, changes, with_binary=with_binary), changes.latest.job_id[:SHORT_ID]
+        note = f"This is one goal. To see all that `convoy apply` brings: convoy diff {short}"
+        diff = replace(diff, task_id=state.task.task_id, notes=(*diff.notes, note))
+        latest = latest_tasks(changes.jobs)
+        unfinished = [
+            member
+            for member in changes.goal
+            if member.status is not TaskStatus.DONE and _may_have_edits(member) and latest[member.task.task_id][1] is member
+        ]
+    drafts = await asyncio.gather(*(read_draft_diff(fleet, author, changes.changes) for author in unfinished))
+    return replace(diff, drafts=tuple(filter(None, drafts)))
+
+
+async def read_result_diff(
+    fleet: Fleet, changes: JobChanges, directory: Path | None = None, *, with_binary: bool = True
+) -> JobDiff:
+    """Return the diff of a whole job, with all else that `apply` would bring to the user's branch."""
+    diff = await diff_of(fleet, changes, with_binary=with_binary)
+    published = changes.workspace.published if changes.workspace else None
+    if not changes.own or published is None or published.change < changes.own[0].number:
+        return diff
+    try:
+        branch, plan = await asyncio.to_thread(preview_apply, changes, directory, fleet.cache)
+    except ConvoyError as error:  # the diff itself needs only the log
+        return replace(diff, notes=(*diff.notes, f"What else `convoy apply` would bring is unknown: {error}"))
+    if diff.is_undone and not plan.undoes:  # `apply` refuses it
+        return diff
+    notes = (f"{branch} still has work that was undone, and `convoy apply` takes it out",) * bool(plan.undoes)
+    return replace(diff, notes=(*diff.notes, *notes), extras=plan.extras, other_jobs=plan.other_jobs)
+
+
+async def _open_authors(fleet: Fleet, jobs: Sequence[JobState]) -> list[TaskState]:
+    """Return the open tasks that may have a draft. Thousands of others may wait for a model."""
+    authors = [state for job in jobs for state in job.tasks.values() if state.status.is_open and _may_have_edits(state)]
+    if not authors:
+        return []
+    running = await RedisActivities(fleet.redis, fleet.redis_prefix).read([state.task.task_id for state in authors])
+    return [state for state in authors if state.task.task_id in running or not state.task.path]
+
+
+def _may_have_edits(state: TaskState) -> bool:
+    """Return whether a task is an author that may have begun."""
+    return kind_of(state.task.work).takes_messages and not state.is_blocked

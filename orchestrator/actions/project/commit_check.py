@@ -1,0 +1,32 @@
+"""Runs a job's check on a commit that no workspace has, in the sandbox of this machine."""
+
+import asyncio
+from pathlib import Path
+
+from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.tasks.checks.whole_check import Reuse, run_check
+
+
+def check_commit(
+    settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str
+) -> CommandOutcome:
+    """Run `prepare` and the check of a job on a commit of the repository at `root`."""
+    setup = CheckSetup(
+        check=spec.check,
+        prepare=spec.prepare,
+        prepare_inputs=spec.prepare_inputs,
+        directory=spec.directory,
+        check_report=spec.check_report,
+        services=spec.services,
+    )
+    commands, tree = local_commands(settings, setup, log), local_tree(settings, str(root), commit)
+    try:
+        return asyncio.run(run_check(commands, tree, spec.round_seconds, Reuse.NONE))
+    except AgentError as error:
+        raise Unavailable("prepare", error.reason, "Nothing was changed. Try it in `convoy shell`") from error

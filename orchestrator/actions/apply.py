@@ -22,9 +22,9 @@ from codeconvoy.orchestrator.views.titles import first_line, job_title
 from codeconvoy.orchestrator.views.undone import is_undo
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, first_names, last_lines
+from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.results import CheckOutcome
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.pruned import open_base

@@ -119,12 +119,23 @@ def _last_squashed(repo: pygit2.Repository, head: str, commit: str, named: set[s
 def _without_copies(
     repo: pygit2.Repository, head: str, incoming: Sequence[_Incoming], named_tasks: set[str]
 ) -> list[_Incoming]:
-    """Drop the commits that were squashed or picked into `head`: by their tasks, or by their content."""
-    for index, item in reversed(list(enumerate(incoming))):
-        if item.change and is_undo(item.change) and is_merged(repo, str(item.commit.parent_ids[0]), head):
-            incoming = incoming[index:]
-            break
-    return [item for item in incoming if not (item.trailer and item.trailer.task in named_tasks)]
+    """Drop the commits that were squashed or picked into `head`: by their tasks or, if undone, by content."""
+    lacking = [item for item in incoming if not (item.trailer and item.trailer.task in named_tasks)]
+    undoes = [(item.commit, item.change) for item in lacking if item.change and is_undo(item.change)]
+    for commit, undo in undoes:
+        if _has_copy(repo, head, commit):
+            lacking = [item for item in lacking if not (item.change and takes_back(undo, item.change))]
+    return lacking
+
+
+def _has_copy(repo: pygit2.Repository, head: str, undo: pygit2.Commit) -> bool:
+    """Return whether commits that only `head` has hold the work which a commit reverts."""
+    tree = repo[head].peel(pygit2.Tree)
+    merged = repo.merge_trees(undo.parents[0].tree, tree, undo.tree)
+    if merged.conflicts is not None:  # the user has edited a copy, or the same lines without one
+        return is_merged(repo, str(undo.parent_ids[0]), head)
+    edited = changed_files(repo, str(repo.merge_base(pygit2.Oid(hex=head), undo.id)), head)
+    return any(delta.new_file.path in edited for delta in merged.diff_to_tree(tree).deltas)
 
 
 def _is_applied(repo: pygit2.Repository, head: str, plan: ApplyPlan) -> bool:

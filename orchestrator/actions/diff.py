@@ -8,7 +8,7 @@ from pathlib import Path
 from codeconvoy.orchestrator.actions.apply import preview_apply
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.drafts import DraftDiff, read_draft_diff
+from codeconvoy.orchestrator.views.drafts import read_draft_diff
 from codeconvoy.orchestrator.views.job_result import (
     JobChanges,
     JobDiff,
@@ -46,7 +46,9 @@ async def read_diff(
         unfinished = [
             member
             for member in changes.goal
-            if member.status is not TaskStatus.DONE and _may_have_edits(member) and latest[member.task.task_id][1] is member
+            if member.status is not TaskStatus.DONE
+            and _may_have_edits(member)
+            and latest[member.task.task_id][1] is member
         ]
     drafts = await asyncio.gather(*(read_draft_diff(fleet, author, changes.changes) for author in unfinished))
     return replace(diff, drafts=tuple(filter(None, drafts)))
@@ -72,10 +74,17 @@ async def read_result_diff(
 
 async def _open_authors(fleet: Fleet, jobs: Sequence[JobState]) -> list[TaskState]:
     """Return the open tasks that may have a draft. Thousands of others may wait for a model."""
-    authors = [state for job in jobs for state in job.tasks.values() if state.status.is_open and _may_have_edits(state)]
+    authors = [
+        state
+        for job in jobs
+        for state in job.tasks.values()
+        if state.status.is_open and _may_have_edits(state)
+    ]
     if not authors:
         return []
-    running = await RedisActivities(fleet.redis, fleet.redis_prefix).read([state.task.task_id for state in authors])
+    running = await RedisActivities(fleet.redis, fleet.redis_prefix).read(
+        [state.task.task_id for state in authors]
+    )
     return [state for state in authors if state.task.task_id in running or not state.task.path]
 
 

@@ -79,6 +79,20 @@ def test_an_agent_that_heeds_the_notice_or_polls_a_build_finishes(place):
     assert place.run(*tasks, max_rounds=1).keys() - FILES.keys() == {*AGENTS, "messages", "responses"}
 
 
+def test_diff_shows_the_edits_of_a_running_agent_long_before_a_checkpoint_is_due(place):
+    fleet, held = place.fleet, Held(lambda asked: results(asked) == 1)
+    place.server.model = held
+    job_id = fleet.submit(place.job({"role": "claude-code", "goal": "RUN echo fresh > now.txt\nRUN true\n"}))
+    (state,) = authors(fleet.wait_job(job_id, lambda job: job.units, "it has a task"))
+    until(lambda: held.held, "the agent has done a step")
+    diff = fleet.convoy("diff", state.task.task_id[:6], "-o", "json").good().json()
+    held.release.set()
+    assert [("+fresh" in draft["diff"], draft["is_current"]) for draft in diff["drafts"]] == [(True, True)]
+    fleet.ended(job_id)
+    diff = fleet.convoy("diff", state.task.task_id[:6], "-o", "json").good().json()
+    assert (diff["files"], diff["drafts"]) == (["now.txt"], [])
+
+
 def test_a_turn_continues_from_its_checkpoint_after_a_power_failure(place, shared):
     fleet, server, lose_redis = shared
     first, second = (Held(lambda asked, steps=steps: results(asked) == steps) for steps in (1, 2))

@@ -112,7 +112,9 @@ def apply_job(
 
     pending = with_fleet(work)
     can_ask = output is Output.TEXT and is_attended()
-    is_alone = can_ask and bool(pending.plan.other_jobs) and not pending.is_undone and _asks_for_job_alone(pending)
+    is_alone = (
+        can_ask and bool(pending.plan.other_jobs) and not pending.is_undone and _asks_for_job_alone(pending)
+    )
     report_applied(pending.apply_alone(_check_here) if is_alone else pending.apply(), output)
 
 

@@ -1,29 +1,39 @@
 """`convoy diff` and `convoy apply`, judged by plain git."""
 
+import io
 import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
 import pytest
+import typer
 
-from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, find_applied_work, find_apply_target, prepare_apply
+from codeconvoy.orchestrator.actions.apply import (
+    Applied,
+    ApplyOutcome,
+    find_applied_work,
+    find_apply_target,
+    prepare_apply,
+)
 from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.ui.cli.commands import result
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.goals import goals_of
-from codeconvoy.orchestrator.views.job_view import read_job_views
 from codeconvoy.orchestrator.views.job_report import report_of
+from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_changes
+from codeconvoy.orchestrator.views.job_view import read_job_views
 from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
-from codeconvoy.schemas.results import CheckOutcome
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from dataclasses import replace
-from codeconvoy.orchestrator.actions.undo import undo
-from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_changes, read_job_diff
 from codeconvoy.orchestrator.views.undone import undone_files
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
 
@@ -358,7 +368,9 @@ def test_undone_work_is_taken_out_of_the_branch_that_has_it(jobs, how, by, has_l
     if how == "by hand":
         commit(repo, {"a.txt": b"1\n"})
     elif how == "alone":
-        assert "nothing has tested it" in jobs.wait(prepare_apply(jobs.fleet, job)).apply_alone(None).notes[-1]
+        assert (
+            "nothing has tested it" in jobs.wait(prepare_apply(jobs.fleet, job)).apply_alone(None).notes[-1]
+        )
     else:
         applied(jobs, job, squash=how == "squash")
     commit(repo, {"mine.txt": b"mine\n"})
@@ -377,6 +389,13 @@ def test_undone_work_is_taken_out_of_the_branch_that_has_it(jobs, how, by, has_l
 def test_a_branch_that_never_had_the_work_is_not_said_to_have_it(jobs):
     job = run(jobs, "a.txt", "1\n")
     commit(jobs.repo, {"a.txt": b"uno\n"})
+    jobs.wait(undo(jobs.fleet, job, ()))
+    assert jobs.wait(find_applied_work(jobs.fleet, job, jobs.repo)) is None
+
+
+def test_a_branch_is_not_said_to_have_a_job_that_only_restored_what_it_has(jobs):
+    run(jobs, "a.txt", "1\n")
+    job = run(jobs, "a.txt", FILES["a.txt"])
     jobs.wait(undo(jobs.fleet, job, ()))
     assert jobs.wait(find_applied_work(jobs.fleet, job, jobs.repo)) is None
 
@@ -432,6 +451,26 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
     assert shown() == ("partly undone", ["undone", "landed"], ("c.txt",))
     changes = jobs.wait(read_job_changes(jobs.fleet, job)).changes
     body = WorkspaceReport([job], job.published, job.tasks.keys(), changes).sections()["goals"]
-    assert [(line[:5], line.endswith("undone")) for line in body.split("\n")[2:]] == [("- [ ]", True), ("- [x]", False)]
+    assert [(line[:5], line.endswith("undone")) for line in body.split("\n")[2:]] == [
+        ("- [ ]", True),
+        ("- [x]", False),
+    ]
     jobs.wait(undo(jobs.fleet, job, ()))
     assert shown() == ("undone", ["undone", "undone"], ())
+
+
+@pytest.mark.parametrize(
+    ("typed", "gets"),
+    [("what\nj\n", {"c.txt"}), ("a\n", {"b.txt", "c.txt"}), ("\n", set()), (None, {"b.txt", "c.txt"})],
+    ids=["alone", "all", "nothing", "script"],
+)
+def test_a_terminal_is_asked_about_other_jobs_and_a_script_is_told(jobs, monkeypatch, capsys, typed, gets):
+    other, _ = run(jobs, "b.txt", "2\n"), run(jobs, "c.txt", "3\n")
+    monkeypatch.chdir(jobs.repo)
+    monkeypatch.setattr(result, "with_fleet", lambda work: jobs.wait(work(jobs.fleet)))
+    monkeypatch.setattr(result, "is_attended", lambda: typed is not None)
+    monkeypatch.setattr("sys.stdin", io.StringIO(typed))
+    with suppress(typer.Abort):
+        result.apply_job()
+    assert texts_of(jobs.repo, "main").keys() - FILES.keys() == gets
+    assert f"job {other.job_id[:8]}" in capsys.readouterr().err

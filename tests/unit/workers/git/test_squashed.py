@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.schemas.proposals import Proposed, Void
+from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import PublishWork, RevertWork
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of

@@ -19,7 +19,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
-__all__ = ["Steering", "Stopped"]
+__all__ = ["Steering", "Stopped", "Undone"]
 
 END_SECONDS = 600.0
 """How long a job that is ending may take to publish its work."""

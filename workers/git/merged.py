@@ -49,9 +49,9 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[
 
 def touched_paths(repo: pygit2.Repository, base: str, head: str, commit: str) -> set[str]:
     """Return the paths of `head` that git changes, or finds in conflict, when it merges `commit`."""
-    trees = [repo[commit_id].peel(pygit2.Tree) for commit_id in (base, head, commit)]
-    merged = repo.merge_trees(*trees)
-    touched = {os.fsdecode(delta.new_file.raw_path) for delta in merged.diff_to_tree(trees[1]).deltas}
+    ancestor, ours, theirs = (repo[commit_id].peel(pygit2.Tree) for commit_id in (base, head, commit))
+    merged = repo.merge_trees(ancestor, ours, theirs)
+    touched = {os.fsdecode(delta.new_file.raw_path) for delta in merged.diff_to_tree(ours).deltas}
     return touched | {side.path for sides in merged.conflicts or () for side in sides if side is not None}
 
 

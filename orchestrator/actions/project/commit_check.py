@@ -10,7 +10,8 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from codeconvoy.workers.tasks.checks.whole_check import Reuse, run_check
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
+from codeconvoy.workers.tasks.checks.whole_check import run_check
 
 
 def check_commit(

@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, PendingApply, prepare_apply
+from codeconvoy.orchestrator.actions.apply import PendingApply, prepare_apply
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.ui.cli.applied import report_applied
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -144,15 +145,3 @@ def _check_here(spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
 
     print_note("Running the check on this job alone…")
     return check_commit(load_settings(), printed_log(), spec, root, commit)
-
-
-def report_applied(applied: Applied, output: Output) -> None:
-    """Print the result, and exit with 1 if it has conflicts."""
-    if output is Output.JSON:
-        print_json(applied)
-    else:
-        stdout().print(plain(applied.summary), soft_wrap=True)
-        for note in applied.notes:
-            print_note(note)
-    if applied.outcome is ApplyOutcome.CONFLICTS:
-        raise typer.Exit(1)

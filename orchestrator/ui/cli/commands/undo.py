@@ -6,11 +6,11 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.actions.apply import PendingApply, find_applied_work
-from codeconvoy.orchestrator.actions.undo import Undone
+from codeconvoy.orchestrator.client.steering import Undone
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.ui.cli.applied import report_applied
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
-from codeconvoy.orchestrator.ui.cli.commands.result import report_applied
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,

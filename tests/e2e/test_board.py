@@ -465,6 +465,9 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     expect(page.locator("#heading .badge")).to_have_text("undone")
     assert place.files(job.published.branch)["calc.py"] == FILES["calc.py"].replace(b"a - b", b"a + b")
     inspect(page, "job-undone")
+    click(page, "Take out of main")
+    expect(page.locator("#result")).to_contain_text("Applied to main")
+    assert (repo / "calc.py").read_bytes() == place.files(job.published.branch)["calc.py"]
     page.goto("/")
     expect(page.locator(f"#job-{job.job_id} + .successor")).to_contain_text(re.compile(r"undone\s+Follow-up"))
     inspect(page, "overview-family")

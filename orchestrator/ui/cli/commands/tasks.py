@@ -1,6 +1,6 @@
 """`convoy tasks` and `convoy task show`: tasks and their model calls."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from enum import StrEnum
 from typing import Annotated, Any
@@ -80,13 +80,14 @@ def tasks(
         print_json([task_json(task) | {"waiting": task.waiting} for task in listed])
         return
     print_table(
-        ("task", "role", "about", "round", "state", "last trouble"), [_row(task, length) for task in listed]
+        ("task", "role", "about", "round", "state", "last trouble"),
+        [_row(task, length, view.undone_tasks) for task in listed],
     )
     for line in () if view.job.ended else gate_lines(view.job, view.observed.gate, now_ms()):
         stdout().print(f"gate: {line}", soft_wrap=True)
 
 
-def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
+def _row(view: TaskView, id_length: int, undone: Mapping[str, str]) -> tuple[str, ...]:
     state, task = view.state, view.state.task
     why = plain(view.waiting or view.trouble).partition("\n")[0]
     return (
@@ -94,7 +95,7 @@ def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
         task.role,
         plain(label_of(state)),
         str(task.round),
-        str(state.status),
+        undone.get(task.task_id, str(state.status)),
         why,
     )
 

@@ -8,6 +8,7 @@ import pytest
 
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.decisions import OpenDecision
+from codeconvoy.orchestrator.views.drafts import DraftDiff
 from codeconvoy.orchestrator.views.goals import GoalState
 from codeconvoy.orchestrator.views.job_report import GoalReport, OpenQuestion, report_of
 from codeconvoy.orchestrator.views.job_result import JobDiff
@@ -34,6 +35,16 @@ def crowded_report():
         decisions=tuple(OpenDecision("5f0c", f"a{one}", "", "", FOREIGN, votes, 0) for one in ids),
         warnings=(FOREIGN,) * 500,
     )
+
+
+def test_a_diff_names_what_else_apply_brings_and_ends_with_the_drafts():
+    draft = DraftDiff("t", b"+draft\n", True, "Edits of task t")
+    result = RESULTS.diff(JobDiff(JOB, b"+own\n", ("a",), False, (), ("job 5f0c, in b",), drafts=(draft,)), 0)
+    assert (result["data"]["apply_also_brings"], result["data"]["patch"]) == (
+        ["job 5f0c, in b"],
+        "+own\n+draft\n",
+    )
+    assert "brings more" in result["next"]
 
 
 def test_a_crowded_job():

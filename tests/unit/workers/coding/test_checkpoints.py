@@ -60,6 +60,19 @@ def store(checkpoints, *drafts):
         asyncio.run(checkpoints.store(draft))
 
 
+def test_a_checkpoint_is_stored_early_on_request_and_a_failure_is_not_confirmed():
+    log, draft = ResultsLog(), draft_of(b"talk", a=b"1")
+    checkpoints = log.checkpoints()
+
+    async def collect():
+        return draft
+
+    assert not asyncio.run(checkpoints.store_if_due(collect)) and not log.values
+    assert asyncio.run(checkpoints.store_if_due(collect, True)) and log.draft() == draft
+    draft, log.failure = draft_of(b"talk", a=b"2"), OSError()
+    assert not asyncio.run(checkpoints.store_if_due(collect, True))
+
+
 def test_the_log_grows_with_the_work(monkeypatch):
     monkeypatch.setattr(draft_parts, "PART_BYTES", 15_000)
     log, noise = ResultsLog(), random.Random(1).randbytes

@@ -1,0 +1,28 @@
+"""The check of a job that is applied alone runs on a commit that no branch has."""
+
+import pygit2
+import pytest
+
+from codeconvoy.orchestrator.actions.apply_plan import pick
+from codeconvoy.orchestrator.actions.project.commit_check import check_commit
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from tests.support.samples.git_repos import commit, git, repository
+
+pytestmark = pytest.mark.sandbox
+
+
+@pytest.mark.parametrize(
+    ("needed", "expected"), [("own", CheckOutcome.PASSED), ("other", CheckOutcome.FAILED)]
+)
+def test_the_check_sees_only_the_picked_commits(tmp_path, needed, expected):
+    root = repository(tmp_path / "repo", {"base": b"x"})
+    base = git(root, "rev-parse", "HEAD")
+    commit(root, {"other": b"x"})
+    own, repo = commit(root, {"own": b"x"}), pygit2.Repository(root)
+    spec = JobSpec(repository=str(root), prepare="touch prepared", check=f"cat prepared {needed}")
+    settings = load_settings(cache=tmp_path / "cache", data=tmp_path / "data")
+    outcome = check_commit(settings, CommandLog(), spec, root, pick(repo, [repo[own]], base))
+    assert outcome.status is expected, outcome.output

@@ -27,6 +27,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import Local, Source, locate, ref_tip
 
@@ -210,7 +211,7 @@ class PendingApply:
 
     @property
     def _title(self) -> str:
-        title = job_title(self.changes.jobs[0])
+        title = job_title(self.changes.jobs[0], title_of)
         prefix = ("Undo: " if self.is_undone else "Undo a part of: ") if self._only_undoes else ""
         return trailers.one_line(prefix + title, trailers.MAX_SUBJECT)
 

@@ -35,7 +35,7 @@ def test_strong_consistency_holds_for_what_was_read_in_earlier_rounds(
 
     assert agent.do_round(overtaken) is AnswerKind.SENT_BACK
     answer = agent.do_round(read if reads_again else lambda root: None)
-    assert "\n- config.py: edit config.py, old.py\n- old.py: " in agent.told
+    assert "\n- edit config.py, old.py (config.py, old.py)" in agent.told
     assert answer is (AnswerKind.LANDED if reads_again else AnswerKind.SENT_BACK)
 
 
@@ -43,7 +43,7 @@ def test_an_agent_s_own_change_is_no_news_to_it(tmp_path: Path) -> None:
     agent = Agent(tmp_path)
     assert agent.do_round(lambda root: (root / "a.py").write_text("x = 10\n")) is AnswerKind.LANDED
     assert agent.do_round(lambda root: (root / "b.py").write_text("x = 10\n")) is AnswerKind.LANDED
-    assert "Others" not in agent.told
+    assert "of others" not in agent.told
 
 
 def write(path: str, content: bytes) -> Script:
@@ -141,7 +141,7 @@ def test_edits_that_were_merged_with_an_agent_s_own_are_news_to_it(tmp_path: Pat
     assert agent.content("two.py") == two(2, 2)
     agent.interrupt_round(lambda root: None)
     assert agent.do_round(write("a.py", b"x = 10\n")) is AnswerKind.LANDED
-    assert agent.told.endswith("\n- two.py: edit two.py")
+    assert agent.told.endswith("\n- edit two.py (two.py)")
 
 
 def test_edits_of_an_interrupted_round_are_kept_though_the_one_before_has_landed(tmp_path: Path) -> None:
@@ -182,7 +182,7 @@ def test_conflicts_without_markers_undo_nothing_until_the_agent_decides(tmp_path
     with pytest.raises(AgentError, match=r"it left b\.py~yours, logo~yours"):
         agent.do_round(read)
     assert agent.do_round(lambda root: shell(root, "mv logo~yours logo; rm b.py~yours")) is AnswerKind.LANDED
-    assert "conflicts, marked as git does: b.py, logo, old.py. Resolve" in agent.told
+    assert all(path in agent.told.partition("These changes")[0] for path in ("b.py", "logo", "old.py"))
     assert [agent.content(path) for path in ("logo", "old.py", "b.py")] == [b"\0 2", b"y = 2\n", None]
     assert [(one.path, one.is_undone) for one in agent.former.proposal.payload.result.overlaps] == [
         ("logo", True)
@@ -196,7 +196,7 @@ def test_an_interrupted_round_is_told_of_markers_that_it_has_not_seen(tmp_path: 
     agent.world.edit({"two.py": two(1, 6)})
     agent.interrupt_round(write("two.py", two(1, 7)))
     assert agent.do_round(write("two.py", two(1, 8))) is AnswerKind.LANDED
-    assert "conflicts, marked as git does: two.py. Resolve" in agent.told
+    assert "Resolve the merge conflicts in two.py. " in agent.told
 
 
 def unavailable_once(agent: Agent, call: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -299,3 +299,14 @@ def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
     with pytest.raises(AgentError, match=r"half \(in stash@\{0\}\).*--diff"):
         asyncio.run(work.complete(None))
     assert "git stash drop" in work.run.told
+
+
+@pytest.mark.parametrize(
+    ("session", "confirmed", "confirms"), [("s", 7, True), ("s", 8, False), ("", 0, False)]
+)
+def test_only_a_conversation_confirms_merges_and_not_for_ever(tmp_path, session, confirmed, confirms):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, work=replace(agent.task.work, confirmations=(0,) * confirmed))
+    editing = agent.begin(lambda root: (root / "b.py").write_text("x = 2\n"))
+    editing.run.session_id = session
+    assert asyncio.run(editing.complete(None)).confirms_merges is confirms

@@ -6,6 +6,7 @@ import msgspec
 
 from codeconvoy.schemas.job_facts import (
     CommandAction,
+    GoalAdded,
     MessageSent,
     PilotApproved,
     ResumeRequested,
@@ -73,6 +74,12 @@ class RuleCommand(_Command, frozen=True, kw_only=True, tag="rule"):
     text: str
 
 
+class GoalCommand(_Command, frozen=True, kw_only=True, tag="goal"):
+    """Give a running job one more goal, with an agent of its own."""
+
+    text: str
+
+
 class ProceedCommand(_Command, frozen=True, kw_only=True, tag="proceed"):
     """Let a campaign go on after its pilot."""
 
@@ -85,6 +92,7 @@ TaskCommand = (
     | CancelCommand
     | RetryCommand
     | RuleCommand
+    | GoalCommand
     | ProceedCommand
 )
 
@@ -101,6 +109,8 @@ def action_of(command: TaskCommand) -> CommandAction:
             return ResumeRequested(task_id=command.task_id, by=by)
         case RuleCommand():
             return RuleAdded(text=command.text, by=by)
+        case GoalCommand():
+            return GoalAdded(text=command.text, by=by)
         case ProceedCommand():
             return PilotApproved(by=by)
         case _:

@@ -302,7 +302,16 @@ class PilotApproved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     by: str
 
 
-CommandAction = MessageSent | VoteCast | StopRequested | ResumeRequested | RuleAdded | PilotApproved
+class GoalAdded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GoalAdded"):
+    """A user gives a running job one more goal."""
+
+    text: str
+    by: str
+
+
+CommandAction = (
+    MessageSent | VoteCast | StopRequested | ResumeRequested | RuleAdded | PilotApproved | GoalAdded
+)
 
 
 class CommandSubmitted(

@@ -305,6 +305,23 @@ class DraftPart(_Record, frozen=True, kw_only=True):
     """If set, the parts hold a delta from the draft with this hash."""
 
 
+class CommandRun(_Record, frozen=True, kw_only=True):
+    """One run of a check or a test in the output of a round."""
+
+    files: str
+    """What was checked, such as `snapshot 2 with edits of a.py`."""
+    result: str
+    """Such as `passed`, `failed` or `timed out`."""
+    ending: str
+    """The result with its details, such as `failed with exit status 1`."""
+    name: str = ""
+    """The name of the command, if the check has several."""
+    turn: int = 0
+    """The agent's turn in its round, from 1; 0 if the run follows none."""
+    start: int = 0
+    """The position of its heading in the output. It lasts until the next run."""
+
+
 class StoredResult(_Record, frozen=True, kw_only=True):
     """A task's result on the `results` log, keyed by task. It is stored before it is proposed, so that it is
     paid for once: a worker that gets the task again repeats the proposal."""
@@ -323,3 +340,5 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """If set, this record holds only the output of the commands that a round has run."""
     named_files: tuple[str, ...] = ()
     """The ignored or uncommitted files that a notice has named to the agent. None is named twice."""
+    runs: tuple[CommandRun, ...] = ()
+    """The runs in `output`."""

@@ -154,20 +154,21 @@ class JobControl:
 
     # Detached jobs
 
+    def keep_fleet(self, job_id: str) -> None:
+        """Keep a local fleet, with the workers that it has now, running until a job has ended."""
+        with reserve(self.settings, (), self.on_note, job_id, lingers=self.lingers) as grant:
+            if grant is None and self.settings.notify:
+                self.on_note(
+                    "Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY"
+                )
+
     def detach(self, job: AttendedJob) -> tuple[str, str]:
         """Let a job go on without this process. Return its id, and a new job's workspace if known."""
-
-        def keep_fleet(job_id: str) -> None:
-            with reserve(self.settings, (), self.on_note, job_id, lingers=self.lingers) as grant:
-                if grant is None and self.settings.notify:
-                    self.on_note(
-                        "Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY"
-                    )
 
         async def run() -> tuple[str, str]:
             async with self._connect(has_topics=False) as fleet:
                 job_id = await job.begin(fleet)
-                await asyncio.to_thread(keep_fleet, job_id)
+                await asyncio.to_thread(self.keep_fleet, job_id)
                 return job_id, await workspace_of(fleet, job.preview, job_id) if job.preview else ""
 
         return asyncio.run(run())

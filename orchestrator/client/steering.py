@@ -7,6 +7,7 @@ from functools import partial
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.retry import retry, retry_task
+from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.tell import add_rule, tell
 from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.fleet.client_records import user_name
@@ -15,6 +16,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.lookup import default_recipient, find_job, find_job_or_task
+from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -69,6 +71,10 @@ class Steering:
         return await self._after_end(
             partial(tell, fleet, wanted, text, is_answer=is_answer, usd=budget, seen=seen, question=question)
         )
+
+    async def add_goal(self, job_id: str, goal: str) -> None:
+        """Give a running job one more goal. A goal that it has already is not added again."""
+        await send_command(self.fleet, GoalCommand(job_id=job_id, text=goal, by=user_name()))
 
     async def cancel(self, wanted: str | None, reason: str = "", *, waits: bool = True) -> JobState | Stopped:
         """Stop a task, and wait for that if `waits`. Or ask a job to end, and return it as it was."""

@@ -5,6 +5,12 @@ SHORT_ID = 8
 MAX_LINE_CHARS = 160
 
 
+class Routine(str):
+    """A note that reports nothing unusual, so that a short display may leave it out."""
+
+    __slots__ = ()
+
+
 def duration(seconds: float) -> str:
     """Format a duration, such as 8.2 s, 3 min 05 s or 2 h 10 min."""
     if seconds < 60:

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 import msgspec
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TaskCommand, TellCommand
+from codeconvoy.schemas.commands import AnswerCommand, GoalCommand, RuleCommand, TaskCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 _FIELDS = (
-    "Give command (tell, answer, approve, reject, cancel, retry, rule or proceed), job_id, task_id and text; "
-    "an answer also has question, a retry no text, a rule no task_id, and proceed neither"
+    "Give command (tell, answer, approve, reject, cancel, retry, rule, goal or proceed), job_id, task_id and "
+    "text; an answer also has question, a retry no text, a rule or goal no task_id, and proceed neither"
 )
 
 
@@ -31,7 +31,7 @@ def read_command(fields: Mapping[str, object]) -> TaskCommand:
         if not getattr(command, name, "").isprintable():
             raise BadInput(name, "it holds a character that is not printable", "Leave that out")
     if (text := getattr(command, "text", "")) or isinstance(
-        command, TellCommand | AnswerCommand | RuleCommand
+        command, TellCommand | AnswerCommand | RuleCommand | GoalCommand
     ):
         check_text(text)
     return command

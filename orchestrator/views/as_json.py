@@ -147,7 +147,7 @@ def task_json(view: TaskView) -> dict[str, Any]:
         "trouble": view.trouble,
         "changed": state.changed,
         "answer": view.answer,
-        "question": state.question,
+        "question": state.open_question,
         "messages": task.messages,
         "delivered": state.delivered,
         "deadline": max(0, state.deadline),

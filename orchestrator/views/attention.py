@@ -56,7 +56,7 @@ async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]
     failed = [
         state
         for state in states
-        if state.status is TaskStatus.FAILED and not (state.question or state.author)
+        if state.status is TaskStatus.FAILED and not (state.open_question or state.author)
     ]
     if campaign := campaign_of(job):  # it hands the problems of a failed task out again, or reports them
         failed = []
@@ -66,7 +66,7 @@ async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]
     )
     return Attention(
         job,
-        questions=[state for state in states if state.question],
+        questions=[state for state in states if state.open_question],
         decisions=open_decisions(job),
         conflicts=[conflict_of(job, state) for state in states if awaits_resolution(state)],
         failed=[*checked, *failed[4 * MAX_FAILED :]],

@@ -151,6 +151,8 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
         return _waiting_standing(author, wait)
     if author.activity and author.activity.repeats:
         return _Standing(GoalState.WORKING, describe_loop(author.activity))
+    if author.activity and author.activity.fault:
+        return _Standing(GoalState.SENT_BACK, first_line(author.activity.fault), ": ")
     if isinstance(state.why, TakenOver):
         return _Standing(GoalState.SENT_BACK, f"{state.task.role} takes over: {short_form(state.why)}")
     if state.strategy is Strategy.REWORK:

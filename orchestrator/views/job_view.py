@@ -118,7 +118,9 @@ class JobView:
     @property
     def questions(self) -> dict[str, AgentQuestion]:
         """The questions that have no answer, by task id."""
-        return {task_id: state.question for task_id, state in self.job.tasks.items() if state.question}
+        return {
+            task_id: state.open_question for task_id, state in self.job.tasks.items() if state.open_question
+        }
 
     @property
     def decisions(self) -> list[OpenDecision]:

@@ -40,7 +40,7 @@ UNFINISHED = TaskDefault(
     "with unfinished edits",
     lambda state: ANY_GOAL.fits(state) and state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED),
 )
-UNANSWERED = TaskDefault("with a question", lambda state: state.question is not None)
+UNANSWERED = TaskDefault("with a question", lambda state: state.open_question is not None)
 UNDECIDED = TaskDefault("with a split vote", awaits_vote)
 
 

@@ -1,9 +1,8 @@
 """Numbers the versions of a task's edits, and assigns votes and check runs to them."""
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import zip_longest
+from itertools import pairwise, zip_longest
 
 from codeconvoy.orchestrator.views.decisions import judged_author
 from codeconvoy.orchestrator.views.job_view import JobView
@@ -11,13 +10,8 @@ from codeconvoy.orchestrator.views.timeline import PhaseSpan
 from codeconvoy.orchestrator.views.waiting import Phase
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job.voting import ballots_of
+from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.votes import Ballot
-
-# The lines that `SnapshotCommands` and the gate's checker write into a round's output.
-_HEADING = re.compile(
-    r"^(?:(\[gate: .*\])\n+)?=== (?:(.+?) on )??((?:snapshot \d+|the base commit) .*): ([^:\n]+) ===\n",
-    re.MULTILINE,
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,19 +35,15 @@ class VersionVotes:
 class LoggedRun:
     """One run of the check, or other commands of a round, such as `prepare` and hooks."""
 
-    by_gate: bool
-    name: str
-    """The name of the command, if the check has several."""
-    files: str
-    """What was checked, such as `snapshot 2 with edits of a.py`; empty for other commands."""
-    ending: str
-    """Such as `passed` or `failed with exit status 1`; empty for other commands."""
     output: str
-
-    @property
-    def result(self) -> str:
-        """The ending without its details."""
-        return "passed" if self.ending == "has passed before" else self.ending.partition(" with ")[0]
+    by_gate: bool = False
+    name: str = ""
+    """The name of the command, if the check has several."""
+    files: str = ""
+    """What was checked, such as `snapshot 2 with edits of a.py`; empty for other commands."""
+    result: str = ""
+    revision: int = 0
+    """Counts from 1 the edits that an agent has handed in during one round; 0 if it has done so only once."""
 
 
 def version_in(spans: Sequence[PhaseSpan], round_: int) -> int:
@@ -81,13 +71,23 @@ def votes_by_version(view: JobView, state: TaskState) -> list[VersionVotes]:
     return [version_votes for version_votes in votes if version_votes.ballots]
 
 
-def runs_in(output: str) -> list[LoggedRun]:
-    """Split the output of a round into its runs, the latest first."""
-    before, *parts = _HEADING.split(output)
-    runs = [LoggedRun(False, "", "", "", before.rstrip())] if before.strip() else []
-    for gate, name, files, ending, text in zip(*(parts[index::5] for index in range(5)), strict=True):
-        by_gate = bool(gate) or bool(runs and runs[-1].by_gate)
-        runs.append(LoggedRun(by_gate, name or "", files, ending, text.rstrip()))
+def runs_in(own: StoredResult | None, of_gate: StoredResult | None) -> list[LoggedRun]:
+    """Split the output of a round into its runs, the latest first. The gate checks the last revision."""
+    turns = sorted({run.turn for run in own.runs if run.turn}) if own else []
+    revisions = {turn: number for number, turn in enumerate(turns, 1) if len(turns) > 1}
+    runs = []
+    for stored, by_gate in ((own, False), (of_gate, True)):
+        if stored is None:
+            continue
+        bounds = pairwise((0, *(run.start for run in stored.runs), len(stored.output)))
+        before, *texts = (stored.output[start:end].rstrip() for start, end in bounds)
+        if before and not (by_gate and texts):  # the gate's first line only introduces its runs
+            runs.append(LoggedRun(before, by_gate))
+        for run, text in zip(stored.runs, texts, strict=True):
+            revision = len(revisions) if by_gate else revisions.get(run.turn, 0)
+            runs.append(
+                LoggedRun(text.partition("\n")[2], by_gate, run.name, run.files, run.result, revision)
+            )
     return runs[::-1]
 
 

@@ -192,7 +192,7 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     yield from (describe_activity(state, activity) for state, activity in agents)
     yield from (f"Waiting for {_describe_work(task)}. See `convoy tasks`" for task in _tasks_for_workers(job))
     for task_id, state in job.tasks.items():
-        if state.question:
+        if state.open_question:
             yield f'An agent waits for: convoy answer {task_id[:SHORT_ID]} "…"'
     for decision in open_decisions(job):
         what = "new version" if decision.rejection else "split vote"

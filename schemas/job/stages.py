@@ -51,6 +51,11 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
                 ReviewedFile(step, unit).write_tests(spec.role, spec.goal)
 
 
+def start_goal(step: Step, spec: TaskSpec, number: int) -> None:
+    """Create the unit of a goal that comes after the job's first ones, and dispatch its author."""
+    _start_edits(step, edit_unit_id(spec, number), [(spec, _NEW)], frozenset())
+
+
 def edit_unit_id(spec: TaskSpec, number: int) -> str:
     """Return the id of the unit of a task that edits. `number` is the task's position, from 1."""
     return spec.path or f"{GOAL} {number}"

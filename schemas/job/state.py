@@ -254,6 +254,11 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return self.conversation.question
 
     @property
+    def open_question(self) -> AgentQuestion | None:
+        """The question that the user is asked. A stopped task keeps its question only for its agent."""
+        return None if self.is_stopped else self.question
+
+    @property
     def delivered(self) -> int:
         """The number of the last message that the agent has read."""
         return self.conversation.delivered

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.added_goals import add_goal, listed_goals
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.campaign.tasks import approve_pilot
 from codeconvoy.schemas.job.follow_up import follow_up
@@ -18,6 +19,7 @@ from codeconvoy.schemas.job.talk import on_message, on_rule, with_message, witho
 from codeconvoy.schemas.job.voting import on_vote_cast
 from codeconvoy.schemas.job_facts import (
     CommandSubmitted,
+    GoalAdded,
     JobStatus,
     MessageSent,
     PilotApproved,
@@ -48,15 +50,8 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
     if step.job.spec is None:
         remedy = "Give the whole id, as `convoy jobs -o json` prints it"
         raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)
-    if isinstance(action, RuleAdded):
-        if action.text not in step.job.rule_texts:  # else it is a repetition
-            _check_running(step.job, "Continue it with `convoy retry`, and add the rule then")
-            on_rule(step, action)
-        return AnswerSubmission(submission, None)
-    if isinstance(action, PilotApproved):
-        if step.job.campaign.pilot is not Pilot.APPROVED:  # else it is a repetition
-            _check_running(step.job, "Continue it with `convoy retry`")
-            approve_pilot(step)
+    if isinstance(action, RuleAdded | GoalAdded | PilotApproved):
+        _apply_to_job(step, action)
         return AnswerSubmission(submission, None)
     state = _find_task(step, action.task_id)
     key = ids.job_id(submission.key, submission.partition, submission.offset)
@@ -74,6 +69,20 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
     _apply_to_task(step, state, action)
     step.put_task(replace(step.tasks[action.task_id], commands={**state.commands, key: fact.digest}))
     return AnswerSubmission(submission, None)
+
+
+def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved) -> None:
+    """Apply a command, unless the job shows that it is a repetition."""
+    match action:
+        case RuleAdded() if action.text not in step.job.rule_texts:
+            _check_running(step.job, "Continue it with `convoy retry`, and add the rule then")
+            on_rule(step, action)
+        case GoalAdded() if all(task.goal != action.text for task in listed_goals(step.job)):
+            _check_running(step.job, "Start another job: convoy run GOAL")
+            add_goal(step, action.text)
+        case PilotApproved() if step.job.campaign.pilot is not Pilot.APPROVED:
+            _check_running(step.job, "Continue it with `convoy retry`")
+            approve_pilot(step)
 
 
 def _apply_to_task(

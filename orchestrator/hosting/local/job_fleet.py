@@ -24,6 +24,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import outdated_shares, presence_of, running_workers
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.wording import Routine
 from codeconvoy.orchestrator.hosting.local.fingerprints import (
     DIRECTORY,
     SIZE,
@@ -189,7 +190,7 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
         presence = running.get(name) or presence_of(fleet.roles[name])
         if presence.servers:
             source = "" if is_own_fleet or name in running else " (by the settings here; no worker runs yet)"
-            yield f"Role {name} calls {', then '.join(presence.servers)}{source}"
+            yield Routine(f"Role {name} calls {', then '.join(presence.servers)}{source}")
         if presence.is_subscription:
             yield f"Note on role {name}: {NOTICE}"
         for assumption in presence.assumptions if limits_money(spec.budget) else ():

@@ -26,7 +26,7 @@ import msgspec
 from codeconvoy.orchestrator.fleet.connection import find_connection, find_redactor
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.fleet.wording import duration
+from codeconvoy.orchestrator.fleet.wording import Routine, duration
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up, open_lock
 from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprint, fleet_identity, take_fingerprint
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes
@@ -172,7 +172,9 @@ def reserve(
                             raise Unavailable("fleet", *grant.failure)
                         if process is not None and grant.linger_seconds:
                             stays = duration(grant.linger_seconds)
-                            on_note(f"It stays for {stays} after the last command. Stop it: convoy down")
+                            on_note(
+                                Routine(f"It stays for {stays} after the last command. Stop it: convoy down")
+                            )
                         yield grant
                         return
                     finally:
@@ -304,7 +306,7 @@ def _start(
     from codeconvoy.orchestrator.hosting.local.local_fleet import service_paths
     from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
 
-    on_note("No fleet is running here. Starting one…")
+    on_note(Routine("No fleet is running here. Starting one…"))
     broker, paths = "kafka", service_paths(settings)
     # The download happens here, where the terminal is.
     is_chosen = settings.kafka or (paths.has_local_logs and has_jars(paths.cache)) or paths.uses_docker()

@@ -4,9 +4,10 @@ Results go to stdout, everything else to stderr, so that `-o json` can be piped 
 """
 
 import asyncio
-import io
 import os
 import sys
+import textwrap
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
@@ -18,9 +19,7 @@ import typer
 from redis.exceptions import RedisError
 from rich.cells import cell_len
 from rich.console import Console
-from rich.file_proxy import FileProxy
 from rich.text import Text
-from typing_extensions import override
 
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -47,39 +46,19 @@ class Output(StrEnum):
 OutputOption = Annotated[Output, typer.Option("-o", "--output", help="text, or json for programs.")]
 
 
-class _AboveScreen(io.StringIO):
-    """Hides the proxy of a live screen from rich, which would write past it, where the screen erases it."""
-
-    def __init__(self, proxy: FileProxy) -> None:
-        super().__init__()
-        self._proxy = proxy
-
-    @override
-    def write(self, text: str, /) -> int:
-        return self._proxy.write(text)
-
-    @override
-    def isatty(self) -> bool:
-        return True
-
-
-def _above_screen(stream: object) -> _AboveScreen | None:
-    """Return a file whose lines appear above the live screen; None if the stream shows none."""
-    if isinstance(stream, FileProxy) and stream.rich_proxied_file.isatty():
-        return _AboveScreen(stream)
-    return None
+PRINTED_NOTES: deque[str] = deque(maxlen=100)
+"""The live view covers the terminal, so it repeats the notes that were printed before it."""
 
 
 def stdout() -> Console:
-    console = Console(file=_above_screen(sys.stdout), highlight=False, markup=False, emoji=False)
+    console = Console(highlight=False, markup=False, emoji=False)
     if not console.is_terminal:
         console.width = 10_000
     return console
 
 
 def stderr() -> Console:
-    file = _above_screen(sys.stderr)
-    return Console(file=file, stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
+    return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
 
 
 def is_interactive() -> bool:
@@ -87,7 +66,20 @@ def is_interactive() -> bool:
 
 
 def print_note(text: str) -> None:
-    stderr().print(plain(text))
+    console = stderr()
+    PRINTED_NOTES.append(plain(text))
+    console.print(wrapped(plain(text), console))
+
+
+def wrapped(text: str, console: Console, indent: int = 0) -> str:
+    """Break the lines of a text between words, if it goes to a terminal, which would break them anywhere."""
+    if not console.is_terminal:
+        return text
+    wrapper = textwrap.TextWrapper(
+        max(1, console.width - indent), break_long_words=False, break_on_hyphens=False
+    )
+    rows = (row for line in text.split("\n") for row in wrapper.wrap(line) or [""])
+    return f"\n{' ' * indent}".join(rows)
 
 
 def print_table(names: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
@@ -145,10 +137,15 @@ def is_attended() -> bool:
     return all(map(os.isatty, (0, 1, 2))) and not os.environ.get("CI")
 
 
-def terminal_control() -> "JobControl":
+def has_live_view(output: Output = Output.TEXT, *, is_verbose: bool = False) -> bool:
+    """Whether a job is shown on a screen with keys, rather than line by line."""
+    return output is Output.TEXT and not is_verbose and is_attended() and stdout().is_interactive
+
+
+def terminal_control(on_note: Callable[[str], None] = print_note) -> "JobControl":
     from codeconvoy.orchestrator.client.control import JobControl  # `convoy jobs` must be quick
 
-    return JobControl(load_settings(), print_note, lingers=is_attended(), is_watched=is_interactive())
+    return JobControl(load_settings(), on_note, lingers=is_attended(), is_watched=is_interactive())
 
 
 @contextmanager

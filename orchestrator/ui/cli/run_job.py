@@ -7,10 +7,11 @@ from rich.console import Console
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, counted, plain
 from codeconvoy.orchestrator.ui.cli.boards import board_of_run
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
+    has_live_view,
     print_json,
     print_note,
     stderr,
@@ -20,6 +21,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
 from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
+from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
 from codeconvoy.orchestrator.ui.cli.watching import exit_with, show_to_end
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.preflight import needs_confirmation
@@ -35,7 +37,13 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
     async def begin(fleet: Fleet) -> str:
         begun = await job.begin(fleet)
         if job.preview is not None and output is Output.TEXT:
-            _show_submitted(stderr(), job.preview, begun, await workspace_of(fleet, job.preview, begun))
+            workspace = await workspace_of(fleet, job.preview, begun)
+            if preamble.is_brief:
+                imported = await fleet.jobs().imported(begun) if workspace else None
+                _show_briefly(preamble, job.preview, begun, imported.start if imported else "")
+            else:
+                _show_submitted(stderr(), job.preview, begun, workspace)
+        preamble.erase()
         return begun
 
     async def work(fleet: Fleet) -> JobState:
@@ -46,7 +54,11 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
             FATES[job.fleet_kind],
         )
 
-    with terminal_control().attend(spec, job_id) as job, board_of_run() as show_link:
+    with (
+        Preamble(is_brief=has_live_view(output, is_verbose=is_verbose)) as preamble,
+        terminal_control(preamble.note).attend(spec, job_id) as job,
+        board_of_run() as show_link,
+    ):
         ended = with_fleet(work, prepares=True)
     if (
         not job_id
@@ -67,7 +79,10 @@ def run_continuation(continuation: Continuation, output: Output, *, is_verbose: 
         subject = (
             "its work" if (state := continuation.state) is None else f"task {state.task.task_id[:SHORT_ID]}"
         )
-        print_note(f"Job {continuation.job.job_id} takes no more work. A new job continues {subject}{budget}")
+        if not has_live_view(output, is_verbose=is_verbose):
+            print_note(
+                f"Job {continuation.job.job_id} takes no more work. A new job continues {subject}{budget}"
+            )
     run_spec(spec, output, is_verbose=is_verbose, job_id=job_id)
 
 
@@ -94,6 +109,20 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
         if FATES[job.fleet_kind] is not Interrupted.GOES_ON:
             stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
         stdout().print(job_id)
+
+
+def _show_briefly(preamble: Preamble, job_preview: Preview, job_id: str, start: str) -> None:
+    """Print one line on a new job. `start` names its branch, and why it is that one."""
+    line = f"Job {job_id[:SHORT_ID]} {start or 'has started'}"
+    if one_row(line) != line:
+        preamble.note(Routine(line))
+    if directory := job_preview.spec.directory:
+        preamble.note(Routine(f"Agents, prepare and the check start in {directory}/"))
+    preamble.note(one_row(line))
+    if skipped := job_preview.skipped:
+        preamble.note(
+            f"Skipped {counted(len(skipped), 'file')}, such as {skipped[0].path}: {skipped[0].reason}"
+        )
 
 
 def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspace: str) -> None:

@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_d
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, find_start
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.common import print_note, stderr
+from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_note, stderr
 
 
 def starting_point(cache: Path, ref: str = "HEAD", *, include_uncommitted: bool) -> StartingPoint:
@@ -17,6 +17,6 @@ def starting_point(cache: Path, ref: str = "HEAD", *, include_uncommitted: bool)
 def project_defaults() -> tuple[Path | None, JobDefaults]:
     here = Path.cwd()
     path, defaults = find_defaults(here, find_root(here))
-    if path is not None:
+    if path is not None and not (path.parent == here and has_live_view()):
         stderr().print(plain(f"Using {os.path.relpath(path)}"))
     return path, defaults

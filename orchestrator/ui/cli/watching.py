@@ -4,24 +4,26 @@ import asyncio
 import os
 import time
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from typing import TYPE_CHECKING, NoReturn
 
 import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
-from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.board.timelines import Timelines
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
+    has_live_view,
     print_json,
     print_note,
     stderr,
     stdout,
     terminal_control,
     with_fleet,
+    wrapped,
 )
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
-from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
     everyday_events,
@@ -29,7 +31,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
     verbose_events,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.cli.terminal.summary import NAME_WIDTH, summary
 from codeconvoy.orchestrator.views.as_json import gate_json, job_json
 from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, with_absent_roles
@@ -41,6 +43,9 @@ from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.disk_space import ignoring_full_disk
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 
 PROJECTION_SECONDS = 30.0
 """How long a job that was just submitted may take to reach the projection."""
@@ -59,49 +64,74 @@ def exit_with(job: JobState) -> None:
 async def show_to_end(
     fleet: Fleet, job_id: str, output: Output, *, is_new: bool = False, is_verbose: bool = False
 ) -> JobState:
-    """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of."""
+    """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of.
+
+    Raises:
+        typer.Exit: the user has detached, and the job goes on.
+    """
     notifier, console = Notifier(fleet, os.environ), stdout()
-    has_screen = output is Output.TEXT and console.is_interactive
-    with live_screen(console) if has_screen else nullcontext() as live:
+    async with _live_view(fleet) if has_live_view(output, is_verbose=is_verbose) else nullcontext() as live:
 
         def show(before: JobView | None, view: JobView) -> None:
             notifier.update(view.job, is_new=is_new)
             if output is Output.JSON:
                 _print_json(view)
                 return
-            if before is None or _has_changed(before, view):
-                for line in _event_lines(before, view, has_screen=has_screen, is_verbose=is_verbose):
-                    console.print(line, soft_wrap=True)
             if live is not None:
                 live.show(view)
+            if before is None or _has_changed(before, view):
+                for line in _event_lines(before, view, has_screen=live is not None, is_verbose=is_verbose):
+                    console.print(wrapped(line, console) if live else line, soft_wrap=True)
 
         async def show_pilot(job: JobState) -> None:
             if output is Output.TEXT:
-                await _print_pilot(fleet, job)
+                await _show_pilot(fleet, job, live)
 
-        ended = await follow(fleet, job_id, show, is_live=has_screen, on_pilot=show_pilot)
+        following = follow(fleet, job_id, show, is_live=live is not None, on_pilot=show_pilot)
+        ended = await (following if live is None else live.until_detached(following))
+    if ended is None:
+        await _detach(job_id)
     await notifier.finish()
-    if output is Output.JSON:
-        return ended
-    console.print()
-    last = await terminal_control().read_through_outage(lambda: read_job_view(fleet, ended))
-    for name, value in summary(last, now_ms(), os.getcwd()):
-        console.print(f"{name:<10}{value}", soft_wrap=True)
-    for state, command in await draft_commands(fleet, ended):
-        console.print(f"{'draft':<10}{plain(label_of(state))}: {command}", soft_wrap=True)
+    if output is Output.TEXT:
+        await _print_summary(fleet, ended)
     return ended
 
 
-async def _print_pilot(fleet: Fleet, job: JobState) -> None:
-    """Print the start of a job's diff. The request that follows names the command for all of it."""
+def _live_view(fleet: Fleet) -> "AbstractAsyncContextManager[LiveView]":
+    from codeconvoy.orchestrator.ui.cli.live.terminal import live_view  # slow to import
+
+    return live_view(terminal_control().steering(fleet))
+
+
+async def _detach(job_id: str) -> NoReturn:
+    await asyncio.to_thread(terminal_control().keep_fleet, job_id)
+    print_note(f"The job goes on. Come back: convoy watch {job_id[:SHORT_ID]}")
+    raise typer.Exit
+
+
+async def _print_summary(fleet: Fleet, job: JobState) -> None:
+    console = stdout()
+    console.print()
+    last = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
+    drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
+    for name, value in summary(last, now_ms(), drafts):
+        console.print(f"{name:<{NAME_WIDTH}}{wrapped(value, console, NAME_WIDTH)}", soft_wrap=True)
+
+
+async def _show_pilot(fleet: Fleet, job: JobState, live: "LiveView | None") -> None:
+    """Show the start of a job's diff. The request that follows names the command for all of it."""
     try:
         lines = (await read_job_diff(fleet, job, with_binary=False)).patch.splitlines(keepends=True)
     except ConvoyError as error:
         print_note(f"Warning: the pilot's diff can't be read now: {error}")
         return
-    stdout().print(coloured(b"".join(lines[:PILOT_LINES])), soft_wrap=True, end="")
+    diff = coloured(b"".join(lines[:PILOT_LINES]))
     if len(lines) > PILOT_LINES:
-        stdout().print(f"… and {len(lines) - PILOT_LINES:,} more lines")
+        diff.append(f"… and {len(lines) - PILOT_LINES:,} more lines\n")
+    if live is None:
+        stdout().print(diff, soft_wrap=True, end="")
+    else:
+        live.open_text("The pilot's diff", diff)
 
 
 def _print_json(view: JobView) -> None:
@@ -111,7 +141,7 @@ def _print_json(view: JobView) -> None:
 def _event_lines(
     before: JobView | None, view: JobView, *, has_screen: bool, is_verbose: bool
 ) -> Iterable[str]:
-    if has_screen and not is_verbose:
+    if has_screen:
         return lasting_notices(before, view)
     events = verbose_events if is_verbose else everyday_events
     return (f"{time.strftime('%H:%M:%S')} {line}" for line in events(before, view))

@@ -36,8 +36,8 @@ from codeconvoy.orchestrator.ui.cli import INTERRUPTED, report, report_bug, set_
 from codeconvoy.orchestrator.ui.cli.boards import passing_board
 from codeconvoy.orchestrator.ui.cli.commands.audit import show, sources_of
 from codeconvoy.orchestrator.ui.cli.commands.up import FORCES, BrokerChoice
-from codeconvoy.orchestrator.ui.cli.common import stdout
-from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
+from codeconvoy.orchestrator.ui.cli.common import has_live_view, stdout
+from codeconvoy.orchestrator.ui.cli.live.terminal import live_view
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.watching import follow
@@ -208,8 +208,8 @@ async def _wait_until_up(children: Sequence[Child]) -> None:
 
 async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
     """Show the job until it has ended: a live view on a terminal, else a line now and then."""
-    if console.is_interactive:
-        with live_screen(console) as live:
+    if has_live_view():
+        async with live_view() as live:
             return await follow(fleet, job_id, lambda _, view: live.show(view), is_live=True)
     printed_at = 0.0
 

@@ -188,6 +188,7 @@ class EditRound:
                     question=question, delivered=self.run.inbox.delivered, preamble=ended.progress.preamble
                 )
             return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
+        self._check.commands.log.turn += 1
         self._weakening.end_turn(ended.progress)
         reconcile = partial(self.others.reconcile, await self.checkout.collect())
         reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")

@@ -31,6 +31,8 @@ class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """Why it waits for its model; empty if it does not."""
     repeats: int = 0
     """How often it has repeated the same tool calls, if it is in a loop."""
+    fault: str = ""
+    """The fault in its last edits, which it is correcting, such as `test_tax fails`."""
 
 
 class Begun(NamedTuple):
@@ -53,7 +55,9 @@ class RedisActivities:
 
     async def write(self, task_id: str, activity: Activity) -> None:
         """Store the activity of a task's agent. If Redis is unavailable, the update is dropped."""
-        activity = msgspec.structs.replace(activity, step=self._redact(activity.step))
+        activity = msgspec.structs.replace(
+            activity, step=self._redact(activity.step), fault=self._redact(activity.fault)
+        )
         try:
             await self._redis.set(self._key(task_id), msgspec.msgpack.encode(activity), ex=KEEP_SECONDS)
         except (RedisError, OSError):

@@ -14,6 +14,7 @@ from codeconvoy.schemas.errors import AgentError, CheckStillFails
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.proposals import AgentSession, Carried
+from codeconvoy.schemas.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.coding.programs.presets import Preset, PresetValues, start_of
@@ -63,6 +64,14 @@ class Objection:
     """Set if the fault is that the check fails."""
     failed_tests: Sequence[str] = ()
 
+    @property
+    def phrase(self) -> str:
+        """The fault in a few words, for the line of its goal."""
+        if not self.check_cause:
+            return self.reason
+        tests = FailedTests.of(self.failed_tests, str)
+        return short_form(FailsInCheckout(cause=self.check_cause, tests=tests, text=self.reason))
+
 
 @dataclass(slots=True, kw_only=True)
 class AgentRun:
@@ -97,6 +106,7 @@ class AgentRun:
     checkpoint: Callable[[], Awaitable[None]] | None = None
     """Called repeatedly while the agent runs, whenever its work could be continued from a draft."""
     _loops: LoopGuard = field(default_factory=LoopGuard)
+    _fault: str = ""
     _interrupts: int = 0
     _was_nudged: bool = False
     _reported: ReportedCost = field(default_factory=ReportedCost)
@@ -131,6 +141,7 @@ class AgentRun:
                 return verdict
             objection, message = verdict, verdict.message
             failed_turns += objection.is_fault
+            self._fault = objection.phrase if objection.is_fault else ""
         hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""
         reason = f"{preset.title}: {objection.reason}{hint}"
         if objection.check_cause and not objection.is_final:
@@ -307,6 +318,7 @@ class AgentRun:
             tokens=spent.tokens_in + spent.tokens_out if spent else 0,
             waiting=self.calls.waiting,
             repeats=self._loops.loop.repeats if self._loops.loop else 0,
+            fault=self._fault,
         )
         await self.activities.write(self.task.task_id, activity)
         # Before its first step, a program may not have stored the turn's message in its conversation.

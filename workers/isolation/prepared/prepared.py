@@ -26,7 +26,7 @@ SHARED_FROM_BYTES = 64 * 1024**2
 """A folder of this size is shared instead of copied. Smaller ones are copied because rename(2) fails with
 EXDEV for a shared directory, as it does in a container."""
 COPY_SECONDS = 1800.0
-LAYER, COPIES, OUTPUT, INPUTS = "layer", "copies", "output", "inputs.json"
+LAYER, COPIES, INPUTS = "layer", "copies", "inputs.json"
 """Names in the directory of a result. The first two are laid out like the files of a sandbox."""
 
 

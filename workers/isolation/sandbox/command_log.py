@@ -3,8 +3,12 @@
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from copy import copy
+from itertools import accumulate, pairwise
+
+from msgspec.structs import replace
 
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.proposals import CommandRun
 
 MAX_LOG_BYTES = 64 * 1024**2
 """If the output is longer, its middle is left out."""
@@ -22,23 +26,30 @@ class CommandLog:
         """Begin an empty log. `echo` gets all that is written, and `on_prepare` why `prepare` runs."""
         self._on_prepare = on_prepare
         self._echo, self._half = echo, limit // 2
+        self.turn = 0
+        """The turn of a coding agent whose edits are being judged."""
         self._clear()
 
     def _clear(self) -> None:
         self._head, self._tail = bytearray(), bytearray()
         self._written = 0
+        self._runs: list[CommandRun] = []
         self._is_at_line_start = True
 
     @contextmanager
-    def section(self, heading: Callable[[], str]) -> Iterator["CommandLog"]:
+    def section(self, describe: Callable[[], CommandRun]) -> Iterator["CommandLog"]:
         """Yield a log that is added to this one at the end, below a heading that is known only then."""
         part = copy(self)  # with the same callbacks and limit
         part._clear()
         try:
             yield part
         finally:
-            gap = "" if not self._written else "\n" if self._is_at_line_start else "\n\n"
-            self._keep(f"{gap}=== {heading()} ===\n".encode(errors="replace") + part.content())
+            if self._written:
+                self._keep(b"\n" if self._is_at_line_start else b"\n\n")
+            run = replace(describe(), turn=self.turn, start=self._written)
+            self._runs.append(run)
+            heading = f"=== {f'{run.name} on ' if run.name else ''}{run.files}: {run.ending} ===\n"
+            self._keep(heading.encode(errors="replace") + part.content())
 
     async def announce_prepare(self, reason: str) -> None:
         """Report that `prepare` is about to run, and why."""
@@ -63,6 +74,18 @@ class CommandLog:
         del self._tail[: -self._half]
         self._written += len(chunk)
         self._is_at_line_start = chunk.endswith(b"\n")
+
+    def cleaned(self, clean: Callable[[str], str]) -> tuple[str, tuple[CommandRun, ...]]:
+        """Return the log as a text that has passed `clean`, and the runs in it. A cut log has none."""
+        content = self.content()
+        marked = self._runs if self._written == len(self._head) + len(self._tail) else []
+        bounds = pairwise((0, *(run.start for run in marked), len(content)))
+        texts = [clean(content[start:end].decode(errors="replace")) for start, end in bounds]
+        runs = (
+            replace(run, files=clean(run.files), name=clean(run.name), start=start)
+            for run, start in zip(marked, accumulate(map(len, texts)), strict=False)
+        )
+        return "".join(texts), tuple(runs)
 
     def content(self) -> bytes:
         """Return the log. A line in its middle reports what was over the limit."""

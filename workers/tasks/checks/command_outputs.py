@@ -50,7 +50,7 @@ class CommandOutputs:
             seconds = min(seconds, max((ends - clock()) / 2, CANCELLED_SECONDS))
             try:
                 async with asyncio.timeout(seconds):
-                    await self._store(task, log.content())
+                    await self._store(task, log)
             except (Refused, Unavailable, TimeoutError) as error:  # the round's result still counts
                 logger.warning("the output of task %s was not stored: %r", task.task_id, error)
 
@@ -61,18 +61,25 @@ class CommandOutputs:
         except (Refused, Unavailable, TimeoutError) as error:  # the reason is in the output, too
             logger.warning("a run of prepare was not reported to job %s: %r", task.job_id, error)
 
-    async def _store(self, task: Task, content: bytes) -> None:
-        if content:
-            text = await asyncio.to_thread(self.redact, content.decode(errors="replace"))
+    async def _store(self, task: Task, log: CommandLog) -> None:
+        text, runs = await asyncio.to_thread(log.cleaned, self.redact)
+        if text:
             output_id = _output_id(task.task_id, task.round, is_gate=kind_of(task.work).is_shared)
             header = self.writer.further(task, output_id, Void(reason="the output of commands"))
-            await self.writer.store_draft(StoredResult(proposal=header, is_draft=True, output=text))
+            await self.writer.store_draft(
+                StoredResult(proposal=header, is_draft=True, output=text, runs=runs)
+            )
 
 
 async def read_output(records: Records, task_id: str, round_: int) -> str:
     """Return the output of a round; empty if it has run no command, has not ended, or has expired."""
-    drafts = [await records.draft(_output_id(task_id, round_, is_gate=is_gate)) for is_gate in (False, True)]
-    return "".join(stored.output for stored in drafts if stored is not None)
+    logs = [await read_log(records, task_id, round_, is_gate=is_gate) for is_gate in (False, True)]
+    return "".join(stored.output for stored in logs if stored is not None)
+
+
+async def read_log(records: Records, task_id: str, round_: int, *, is_gate: bool) -> StoredResult | None:
+    """Return the output that a round's worker, or the gate, has stored."""
+    return await records.draft(_output_id(task_id, round_, is_gate=is_gate))
 
 
 def _output_id(task_id: str, round_: int, *, is_gate: bool) -> str:

@@ -14,6 +14,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError, NoSandbox, ServiceFailed
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.isolation.prepared.inputs import digest
 from codeconvoy.workers.isolation.prepared.prepared import Prepared
@@ -121,8 +122,11 @@ class SnapshotCommands:
         Raises:
             AgentError: `prepare` could not run now, and the task may be retried.
         """
-        ending, name = "was interrupted", f"{part.name} on " if part and part.name else ""
-        with self.log.section(lambda: f"{name}{_describe_files(tree)}: {ending}") as log:
+        name, files = part.name if part else "", _describe_files(tree)
+        result = ending = "was interrupted"
+        with self.log.section(
+            lambda: CommandRun(name=name, files=files, result=result, ending=ending)
+        ) as log:
             commands = replace(self, log=log)
             try:
                 if part:
@@ -134,7 +138,7 @@ class SnapshotCommands:
                 outcome = outcome_of_prepare(error)
             except (NoSandbox, ServiceFailed) as error:
                 outcome = CommandOutcome.unavailable(error)
-            ending = _describe_ending(outcome)
+            result, ending = _describe_result(outcome), _describe_ending(outcome)
             return outcome
 
     def passes_of(self, command: str, name: str, tree: SnapshotTree) -> CommandPasses:
@@ -224,14 +228,18 @@ def _describe_files(tree: SnapshotTree) -> str:
     return f"{snapshot} with edits of {paths}" if paths else f"{snapshot} without edits"
 
 
-def _describe_ending(outcome: CommandOutcome) -> str:
+def _describe_result(outcome: CommandOutcome) -> str:
     if outcome.failed_prerequisite is not None:
         return "prepare failed" if outcome.has_prepared else "could not run"
     if outcome.timed_out:
         return "timed out"
-    if outcome.is_remembered:
-        return "has passed before"
-    return f"failed with exit status {outcome.exit_code}" if outcome.exit_code else "passed"
+    return "failed" if outcome.exit_code else "passed"
+
+
+def _describe_ending(outcome: CommandOutcome) -> str:
+    if (result := _describe_result(outcome)) == "failed":
+        return f"failed with exit status {outcome.exit_code}"
+    return "has passed before" if outcome.is_remembered else result
 
 
 def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:

@@ -27,7 +27,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.tasks.checks.command_outputs import read_output
+from codeconvoy.workers.tasks.checks.command_outputs import read_log
 
 ENTRIES_PER_PAGE = 200
 MAX_OUTPUT_CHARS = 50_000
@@ -162,8 +162,9 @@ async def _read_outputs(visit: Visit, task: Task) -> list[tuple[int, LoggedRun, 
     """Return each run, the latest first: its round, the run with the end of its output, whether it is cut."""
     records, outputs = visit.fleet.records(), []
     for round_ in range(task.round, 0, -1):
-        text = visit.fleet.redact(terminal_text(await read_output(records, task.task_id, round_)))
-        for run in runs_in(text):
-            end = last_lines(run.output, MAX_OUTPUT_CHARS)
-            outputs.append((round_, replace(run, output=end), len(run.output) > MAX_OUTPUT_CHARS))
+        logs = [await read_log(records, task.task_id, round_, is_gate=is_gate) for is_gate in (False, True)]
+        for run in runs_in(*logs):
+            text = visit.fleet.redact(terminal_text(run.output))
+            end = last_lines(text, MAX_OUTPUT_CHARS)
+            outputs.append((round_, replace(run, output=end), len(text) > MAX_OUTPUT_CHARS))
     return outputs

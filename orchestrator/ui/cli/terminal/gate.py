@@ -46,7 +46,7 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
 def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
     job, gate = view.job, view.observed.gate
     if job.tally.failed_checks:
-        yield "gate", f"sent back {counted(job.tally.failed_checks, 'proposal')} that broke the check"
+        yield "sent back", f"{counted(job.tally.failed_checks, 'change')} that broke the check"
     yield from _check_rows(job, gate)
     for state in view.left_in_queue:
         yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.task_id[:SHORT_ID]}"

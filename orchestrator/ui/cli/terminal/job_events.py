@@ -37,7 +37,8 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     before, after = earlier.job if earlier else None, view.job
     if after.imported is not None and (before is None or before.imported is None):
         files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
-        yield from _start(before, after)
+        if after.imported.start:
+            yield plain(after.imported.start)
         yield f"begins at commit {after.imported.commit[:12]}{files}"
         for skip in after.imported.skipped:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
@@ -56,15 +57,9 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
 def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     """Yield the notices that are printed above the screen. It shows the others itself, while they apply."""
     before, after = earlier.job if earlier else None, view.job
-    yield from _start(before, after)
     for task_id, state in after.tasks.items():
         yield from _preflight_warnings(before.tasks.get(task_id) if before else None, state)
     yield from _assumptions(before, after)
-
-
-def _start(before: JobState | None, after: JobState) -> Iterator[str]:
-    if after.imported is not None and after.imported.start and (before is None or before.imported is None):
-        yield plain(after.imported.start)
 
 
 def _assumptions(before: JobState | None, after: JobState) -> Iterator[str]:

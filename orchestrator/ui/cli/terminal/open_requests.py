@@ -30,8 +30,6 @@ class Request:
     heading: str
     paragraphs: Sequence[str]
     commands: Sequence[str]
-    details: str
-    """The command that shows all of it."""
     is_question: bool = False
     """The end of the text matters most. Otherwise, the start of each paragraph does."""
 
@@ -46,18 +44,16 @@ def requests_of(view: JobView) -> list[Request]:
         job, status = view.job.job_id[:SHORT_ID], ", ".join((count_line(campaign), *outlook(campaign)))
         diff = f"convoy diff {job}"
         commands = (f'{diff}, and convoy tell {job} "RULE"', f"convoy approve {job}, or convoy cancel {job}")
-        requests.append(
-            Request("The pilot is done, and the campaign waits for you", (status,), commands, diff)
-        )
+        requests.append(Request("The pilot is done, and the campaign waits for you", (status,), commands))
     for task_id, state in view.job.tasks.items():
         if state.status is TaskStatus.ASKING and (question := state.question) is not None:
             task, text = task_id[:SHORT_ID], tuple(filter(None, (question.preamble, question.text)))
             heading, answer = f"The agent of “{subject_of(state.task)}” asks", f'convoy answer {task} "…"'
-            requests.append(Request(heading, text, (answer,), f"convoy task show {task}", is_question=True))
+            requests.append(Request(heading, text, (answer,), is_question=True))
         elif awaits_resolution(state):
             heading = f"“{subject_of(state.task)}” conflicts with other work"
             show = f"convoy conflicts show {task_id[:SHORT_ID]}"
-            requests.append(Request(heading, (short_form(state.why),), (show,), show))
+            requests.append(Request(heading, (short_form(state.why),), (show,)))
     return requests
 
 
@@ -72,7 +68,6 @@ def request_of_decision(decision: OpenDecision) -> Request:
         else f"The reviewers disagree on “{subject}”",
         (*earlier, *reply, *map(str, decision.ballots)),
         (f"{show} --diff", f'convoy approve {task}, or convoy reject {task} "WHY"'),
-        show,
     )
 
 
@@ -91,10 +86,10 @@ def request_lines(requests: Sequence[Request], width: int, height: int) -> list[
 def _lines(request: Request, width: int, height: int) -> Iterator[Text]:
     room, inner = max(1, height - 1 - len(request.commands)), max(1, width - len(_INDENT))
     text = [line for paragraph in request.paragraphs for line in _wrapped(paragraph, inner)]
-    commands = list(request.commands)
+    commands = ["Press a to answer"] if request.is_question else list(request.commands)
     if len(text) > room and request.is_question:
         text = text[-room:]
-        commands[-1] += f"   (the start is cut: {request.details})"
+        commands[-1] += ", and to read all of it"
     elif len(text) > room:
         text = [fitted(one_line(paragraph), inner).rstrip() for paragraph in request.paragraphs[-room:]]
     heading = one_line(request.heading)

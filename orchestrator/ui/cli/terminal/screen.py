@@ -32,7 +32,7 @@ MARKS = {
 """The sign and the style of each state. The signs tell the states apart without colours."""
 ID_CHARS = 6
 _URGENCY = {state: rank for rank, state in enumerate(GoalState)}
-_WIDTH_FOR_IDS, _WIDTH_FOR_ROLES, _MAX_ROLE_WIDTH = 72, 100, 16
+_WIDTH_FOR_IDS, _WIDTH_FOR_ROLES, _MAX_ROLE_WIDTH = 30, 100, 16
 _LEAST_BRANCH_WIDTH = 12
 _GAP = "  "
 # By the label of the work of a task that belongs to no goal.
@@ -45,13 +45,16 @@ _JOB_STEPS = {
 }
 
 
-def screen(view: JobView, goals: Sequence[GoalView], now: int, width: int, height: int) -> list[Text]:
+def screen(
+    view: JobView, goals: Sequence[GoalView], now: int, width: int, height: int, chosen: str = ""
+) -> list[Text]:
+    """Return at most `height` lines. The goal whose task is `chosen` is marked, and never left out."""
     top = [headline(view, goals, now, width), *_job_lines(view)]
     if reason := view.job.pause_reason(now):
         top.append(Text(f"  paused: {one_line(short_form(reason))}", "yellow"))
     room = height - len(top)
     requests = request_lines(requests_of(view), width, max(room - len(goals), room // 2))
-    lines = [*top, *_goal_lines(goals, width, room - len(requests)), *requests][:height]
+    lines = [*top, *_goal_lines(goals, width, room - len(requests), chosen), *requests][:height]
     for line in lines:
         line.truncate(width, overflow="ellipsis")
     return lines
@@ -111,23 +114,24 @@ def _job_lines(view: JobView) -> Iterator[Text]:
         yield Text(f"  {one_line(describe_flaky(gate))}", "yellow")
 
 
-def _goal_lines(goals: Sequence[GoalView], width: int, height: int) -> list[Text]:
+def _goal_lines(goals: Sequence[GoalView], width: int, height: int, chosen: str) -> list[Text]:
     """Return a line for each goal. If they don't fit, show the most urgent ones, and count the rest."""
     if len(goals) <= height:
-        return _table(goals, width)
+        return _table(goals, width, chosen)
     ranked = sorted(range(len(goals)), key=lambda index: _URGENCY[goals[index].state])
     room = max(0, height - 1)
     # Many failures must not hide all agents that are still spending money.
     failed = [index for index in ranked if goals[index].state is GoalState.FAILED]
     surplus = set(failed[max(1, room // 3) :])
     ranked.sort(key=lambda index: _URGENCY[GoalState.STOPPED if index in surplus else goals[index].state])
+    ranked.sort(key=lambda index: not chosen or goals[index].task_id != chosen)
     hidden = Counter(goals[index].state for index in ranked[room:])
     states = ", ".join(f"{hidden[state]} {state}" for state in GoalState if hidden[state])
     more = Text(f"  … {counted(hidden.total(), 'other')}: {states}", "dim")
-    return [*_table([goals[index] for index in sorted(ranked[:room])], width), more]
+    return [*_table([goals[index] for index in sorted(ranked[:room])], width, chosen), more]
 
 
-def _table(goals: Sequence[GoalView], width: int) -> list[Text]:
+def _table(goals: Sequence[GoalView], width: int, chosen: str) -> list[Text]:
     if not goals:
         return []
     titles, roles = [one_line(goal.title) for goal in goals], [one_line(goal.role) for goal in goals]
@@ -152,6 +156,7 @@ def _table(goals: Sequence[GoalView], width: int) -> list[Text]:
             (goal.task_id[:ID_CHARS], id_width, "dim"),
         )
         row = Text(_GAP).join(Text(fitted(text, size), style) for text, size, style in cells if size > 0)
-        lines.append(Text.assemble("  ", (mark, style), " ", row))
+        pointer = "› " if chosen and goal.task_id == chosen else "  "
+        lines.append(Text.assemble((pointer, "bold"), (mark, style), " ", row))
         lines[-1].rstrip()
     return lines

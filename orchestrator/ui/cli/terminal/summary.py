@@ -1,7 +1,7 @@
 """Formats the summary of a job that has ended."""
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
@@ -21,6 +21,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode
 from codeconvoy.workers.git.source import Remote, locate
 
+NAME_WIDTH = 10
 TESTS_SHOWN = 10
 TROUBLES_SHOWN = 3
 FILES_SHOWN = 10
@@ -35,10 +36,10 @@ _MERGED = {
 }
 
 
-def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str, str]]:
+def summary(view: JobView, now: int, drafts: Sequence[tuple[str, str]] = ()) -> Iterator[tuple[str, str]]:
     """Yield the name and the value of each row: what is on the job's branch, and why the rest is not.
 
-    `directory` is where the user is: git's commands need no path in the repository itself.
+    `drafts` has a goal and a command for each task that has left edits.
     """
     job = view.job
     yield "job", job.job_id
@@ -56,15 +57,15 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
     for task in view.tasks:
         if task.answer and campaign is None:  # those of a campaign explain what has resisted
             yield "answer", f"{plain(subject_of(task.state.task))}: {plain(task.answer)}"
-        if task.state.question is not None and task.state.question.preamble:
-            yield "wrote", plain(task.state.question.preamble)
+        if task.state.open_question is not None and task.state.open_question.preamble:
+            yield "wrote", plain(task.state.open_question.preamble)
         yield from zip(("question", ""), question_lines(task.state), strict=False)
     yield from (("warning", plain(warning)) for warning in view.warnings)
     troubles = [] if campaign is not None and job.status is JobStatus.SUCCEEDED else view.troubles
     for trouble in [candidate for candidate in troubles if candidate.reason not in job.reason][
         :TROUBLES_SHOWN
     ]:
-        yield "trouble", short_line(str(trouble))
+        yield "problem", short_line(str(trouble))
     if troubles:
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
     yield from view.next_commands.items()
@@ -76,29 +77,25 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
         yield "spent", line
     for reason, nano_usd in job.ledger.assumed.items():
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
-    yield from _whereabouts(view, directory)
+    yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
+    yield from _whereabouts(view)
 
 
-def _whereabouts(view: JobView, directory: str) -> Iterator[tuple[str, str]]:
-    job = view.job
-    if job.published is not None and job.published.commits and job.spec is not None:
-        yield "branch", f"{job.published.branch}, {counted(job.published.commits, 'commit')}"
-        base, branch = job.published.base_commit[:12], job.published.branch
-        for i, command in enumerate(_git_commands(job.spec.repository, base, branch, directory)):
-            yield "" if i else "look", command
+def _whereabouts(view: JobView) -> Iterator[tuple[str, str]]:
+    """Yield where the work is, and last the commands that show it and take it."""
+    job, short = view.job, view.job.job_id[:SHORT_ID]
+    published = job.published if job.published is not None and job.published.commits else None
+    if published is not None:
+        yield "branch", f"{published.branch}, {counted(published.commits, 'commit')}"
     if (link := view.pull_request) is not None and (described := describe_link(link)):
         yield "pr", plain(described)
-
-
-def _git_commands(repository: str, base: str, branch: str, directory: str) -> Iterator[str]:
-    git, tip, where = "git", shlex.quote(branch), locate(repository)
-    if isinstance(where, Remote):
-        yield f"git fetch {shlex.quote(where.url)} {tip}"
-        tip = "FETCH_HEAD"
-    elif str(where.path) != directory:
-        git = f"git -C {shlex.quote(str(where.path))}"
-    yield f"{git} log --stat {base}..{tip}"
-    yield f"{git} diff {base}..{tip}"
+    if published is None or job.spec is None:
+        return
+    yield "review", f"convoy diff {short}"
+    if isinstance(where := locate(job.spec.repository), Remote):  # `convoy apply` needs a local one
+        yield "fetch", f"git fetch {shlex.quote(where.url)} {shlex.quote(published.branch)}"
+    else:
+        yield "merge", f"convoy apply {short}"
 
 
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:
@@ -106,9 +103,9 @@ def _commands(job: JobState) -> Iterator[tuple[str, str]]:
     for last in job.prepare_runs[-1:]:
         yield "prepare", f"{counted(last.number, 'run')}; last reason: {short_line(last.reason)}"
     if preflight is not None and not preflight.executed:
-        yield "preflight", "`convoy shell` opens the same sandbox; --no-preflight starts the agents anyway"
+        yield "setup", "`convoy shell` opens the same sandbox; --no-preflight starts the agents anyway"
     elif preflight is not None and not preflight.passed:
-        yield "preflight", plain(preflight.reason)
+        yield "setup", plain(preflight.reason)
         if has_failed and preflight.remedy:
             yield "", plain(preflight.remedy)
     if has_failed and job.imported and job.spec and (job.spec.prepare or job.spec.check):
@@ -165,7 +162,8 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
         yield "rules", plain(", ".join(job.tally.rules))
     if unresolved := job.tally.unresolved:
         tries = sorted(unresolved.items(), key=lambda item: -item[1])
-        yield "conflicts", f"{job.tally.conflicts}; failed tries: " + ", ".join(f"{n} {c}" for n, c in tries)
+        ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in tries)
+        yield "conflicts", f"{job.tally.conflicts}; failed tries: {ways}"
     if job.spec is not None and job.spec.accept.reviewers:
         yield "reviews", review_summary(job)
     elif job.spec is not None and job.spec.pipeline.review and JobMode.FILES in job.spec.mode:

@@ -23,8 +23,8 @@ def spec_line(task: TaskSpec, job_goal: str = "") -> str:
 
 
 def question_lines(state: TaskState) -> Iterator[str]:
-    if state.question is not None:
-        yield plain(state.question.text)
+    if state.open_question is not None:
+        yield plain(state.open_question.text)
         yield f'Answer it: convoy answer {state.task.task_id[:SHORT_ID]} "…"'
 
 
@@ -45,8 +45,8 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
         yield f"answer  {answer}"
     for message in task.messages:
         yield f"{'rule' if message.is_rule else 'message':<8}{message.by or 'convoy'}: {message.text}"
-    if state.question is not None and state.question.preamble:
-        yield f"wrote   {state.question.preamble}".replace("\n", "\n        ")
+    if state.open_question is not None and state.open_question.preamble:
+        yield f"wrote   {state.open_question.preamble}".replace("\n", "\n        ")
     for name, line in zip(("asks", ""), question_lines(state), strict=False):
         yield f"{name:<8}{line}"
     if (work := task.review) is not None:

@@ -17,7 +17,6 @@ from codeconvoy.workers.isolation.prepared.cache import PreparedCache
 from codeconvoy.workers.isolation.prepared.inputs import digest, name_differences, select_inputs, versions
 from codeconvoy.workers.isolation.prepared.prepared import (
     INPUTS,
-    OUTPUT,
     Manifest,
     Prepared,
     measure,
@@ -128,7 +127,7 @@ class Preparations:
             command: a line for /bin/sh.
             tree: the snapshot.
             directory: the folder that the command starts in.
-            log: receives the whole output, also that of a reused run.
+            log: receives the whole output.
             inputs: the job's `prepare_inputs`.
             fresh: run the command even if there is a result.
 
@@ -152,8 +151,7 @@ class Preparations:
                 prepared = await self._make_with_retries(run)
                 await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, prepared.manifest))
                 return prepared
-        log.write(await asyncio.to_thread((cached.directory / OUTPUT).read_bytes))
-        log.note("[reused: none of its inputs has changed]")
+        log.note("[prepare is reused: none of its inputs has changed]")
         return cached
 
     async def warm_start(
@@ -252,7 +250,6 @@ class Preparations:
 
         def write(directory: Path) -> None:
             store_files(root, sizes, directory, older, finder.begun_ns)
-            (directory / OUTPUT).write_bytes(run.log.content())
             (directory / INPUTS).write_text(json.dumps(run.inputs))
 
         manifest = Manifest(

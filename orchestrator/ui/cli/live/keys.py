@@ -1,0 +1,158 @@
+"""The keys of the live view, and its layout in prompt_toolkit. One table gives the bindings and the hints."""
+
+import os
+import signal
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from prompt_toolkit.application import Application, get_app
+from prompt_toolkit.buffer import Buffer
+from prompt_toolkit.document import Document
+from prompt_toolkit.filters import Condition
+from prompt_toolkit.formatted_text import ANSI
+from prompt_toolkit.input import Input
+from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent
+from prompt_toolkit.layout import BufferControl, FormattedTextControl, HSplit, Layout, Window
+from prompt_toolkit.layout.containers import ConditionalContainer
+from prompt_toolkit.layout.dimension import Dimension
+from prompt_toolkit.layout.processors import BeforeInput
+from prompt_toolkit.output import Output
+from rich.text import Text
+
+from codeconvoy.orchestrator.ui.cli.live.view import LiveView
+
+INPUT_ROWS = 4
+ESCAPE_SECONDS = 0.05
+"""How long Esc may be the start of another key's sequence."""
+
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """A key, what it does, and its hint while it is possible."""
+
+    name: str
+    action: Callable[[], object]
+    is_possible: Callable[[], object]
+    hint: tuple[str, str] | None = None
+
+
+def _keys_of_job(view: LiveView) -> Sequence[Key]:
+    def when(is_possible: Callable[[], object]) -> Callable[[], object]:
+        return lambda: view.page is None and view.prompt is None and is_possible()
+
+    has_choice = when(lambda: len(view.choices) > 1)
+    return (
+        Key("a", view.ask_for_answer, when(lambda: view.asking), ("a", "answer")),
+        Key("up", partial(view.choose, -1), has_choice, ("↑↓", "choose")),
+        Key("down", partial(view.choose, 1), has_choice),
+        Key("t", view.open_transcript, when(lambda: view.chosen), ("t", "transcript")),
+        Key("s", view.ask_to_stop, when(lambda: view.can_stop), ("s", "stop")),
+        Key("+", view.ask_for_goal, when(lambda: view.can_add), ("+", "add goal")),
+        Key("d", view.detached.set, when(lambda: view.steering), ("d", "detach")),
+        Key("i", view.open_notes, when(lambda: True), ("i", "notes")),
+        # The terminal is raw, so it sends no signals itself.
+        Key("c-c", lambda: os.kill(0, signal.SIGINT), when(lambda: True)),
+        Key("c-z", lambda: get_app().exit(result=signal.SIGTSTP), lambda: True),
+    )
+
+
+def _keys_of_dialogs(view: LiveView, typed: Buffer) -> Sequence[Key]:
+    def scroll(rows: int = 0, pages: int = 0) -> None:
+        if view.page is not None:
+            view.page.scroll(rows, pages)
+
+    def send() -> None:
+        view.submit(typed.text.strip())
+        typed.set_document(Document(), bypass_readonly=True)
+
+    def go_back() -> None:
+        view.go_back()
+        typed.set_document(Document(), bypass_readonly=True)
+
+    def is_confirming() -> bool:
+        return view.prompt is not None and view.prompt.is_confirmation
+
+    return (
+        Key("enter", lambda: typed.text.strip() and send(), partial(_is_typing, view), ("Enter", "send")),
+        Key("y", send, is_confirming, ("y", "yes")),
+        Key("n", go_back, is_confirming, ("n", "no")),
+        Key("up", partial(scroll, rows=-1), lambda: view.page, ("↑↓ PgUp PgDn", "scroll")),
+        Key("down", partial(scroll, rows=1), lambda: view.page),
+        Key("pageup", partial(scroll, pages=-1), lambda: view.page),
+        Key("pagedown", partial(scroll, pages=1), lambda: view.page),
+        Key("q", go_back, lambda: view.page and not view.prompt),
+        Key("escape", go_back, lambda: view.page or view.prompt, ("Esc", "back")),
+        Key("c-c", go_back, lambda: view.page or view.prompt),
+    )
+
+
+def _is_typing(view: LiveView) -> bool:
+    return view.prompt is not None and not view.prompt.is_confirmation
+
+
+def _bindings(view: LiveView, keys: Sequence[Key]) -> KeyBindings:
+    def press(key: Key, _: KeyPressEvent) -> None:
+        view.message = Text()
+        key.action()
+
+    bindings = KeyBindings()
+    for key in keys:
+        is_possible = Condition(partial(lambda key: bool(key.is_possible()), key))
+        bindings.add(key.name, filter=is_possible, eager=True)(partial(press, key))
+    return bindings
+
+
+def _hints(keys: Sequence[Key], width: int) -> list[Text]:
+    """Return the hints of the possible keys, in as many lines as they need."""
+    lines = [Text()]
+    for name, action in (key.hint for key in keys if key.hint and key.is_possible()):
+        hint = Text.assemble((name, "bold"), (f" {action}  ", "dim"))
+        if lines[-1] and lines[-1].cell_len + hint.cell_len - 2 > width:
+            lines.append(Text())
+        lines[-1].append(hint)
+    return lines
+
+
+def application(view: LiveView, output: Output, keyboard: Input | None = None) -> Application[signal.Signals]:
+    """Return the application of a view. It ends only with a signal, which its caller then delivers."""
+    is_typing = Condition(partial(_is_typing, view))
+    typed = Buffer(read_only=~is_typing, on_text_changed=lambda buffer: setattr(view, "draft", buffer.text))
+    keys = (*_keys_of_job(view), *_keys_of_dialogs(view, typed))
+
+    def formatted(lines: list[Text]) -> ANSI:
+        with view.console.capture() as capture:
+            view.console.print(Text("\n").join(view.printable(lines)), end="", soft_wrap=True)
+        return ANSI(capture.get())
+
+    def footer() -> list[Text]:
+        is_confirming = view.prompt is not None and view.prompt.is_confirmation
+        above = Text(view.prompt.label, "bold yellow") if view.prompt and is_confirming else view.message
+        return [above, *_hints(keys, output.get_size().columns)]
+
+    def body() -> ANSI:
+        rows, columns = output.get_size()
+        return formatted(view.lines(columns, max(1, rows - len(footer()) - INPUT_ROWS * is_typing())))
+
+    label = BeforeInput(lambda: [("bold", view.prompt.label if view.prompt else "")])
+    entry = Window(
+        BufferControl(typed, [label]),
+        height=Dimension(max=INPUT_ROWS),
+        dont_extend_height=True,
+        wrap_lines=True,
+    )
+    windows = (
+        Window(FormattedTextControl(body), dont_extend_height=True),
+        ConditionalContainer(entry, is_typing),
+        Window(FormattedTextControl(lambda: formatted(footer())), dont_extend_height=True),
+        Window(),
+    )
+    app: Application[signal.Signals] = Application(
+        Layout(HSplit(windows), focused_element=entry),
+        key_bindings=_bindings(view, keys),
+        full_screen=True,
+        input=keyboard,
+        output=output,
+    )
+    app.ttimeoutlen = ESCAPE_SECONDS
+    return app

@@ -1,0 +1,267 @@
+"""The state of the live view: the job, the chosen goal, and an open page or prompt."""
+
+import asyncio
+import io
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from redis.exceptions import RedisError
+from rich.console import Console
+from rich.text import Text
+
+from codeconvoy.orchestrator.client.steering import Steering, Stopped
+from codeconvoy.orchestrator.fleet.fleet import now_ms
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, plain
+from codeconvoy.orchestrator.ui.cli.live.page import Page
+from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
+from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
+from codeconvoy.orchestrator.views.goals import GoalView, goals_of
+from codeconvoy.orchestrator.views.history.conversations import follow_transcript
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.job.added_goals import listed_goals
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.task_commands import takes_messages
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
+
+_ASCII = str.maketrans("✓✗◐●◆■○↶›↑↓·…“”", '+x<*>#o->^v|~""')
+_ENTRY_STYLES = {EntryKind.PROMPT: "yellow", EntryKind.TOOL: "cyan", EntryKind.OUTPUT: "dim"}
+_NOTES_SHARE = 4
+"""Notes take at most the terminal's height divided by this."""
+
+
+@dataclass(frozen=True, slots=True)
+class Prompt:
+    """A request for a text, or for a confirmation."""
+
+    label: str
+    send: Callable[[str], Awaitable[str]]
+    """Acts on the text, and returns the outcome for the user."""
+    is_confirmation: bool = False
+
+
+class LiveView:
+    """Lays the view out, and passes the user's actions to `Steering`."""
+
+    def __init__(self, console: Console, steering: Steering | None, notes: Iterable[str] = ()) -> None:
+        self.console, self.steering, self._notes = console, steering, list(notes)
+        self.output = io.StringIO()
+        """All that the command has printed while the view is shown."""
+        self.has_job, self.detached = asyncio.Event(), asyncio.Event()
+        self.page: Page | None = None
+        self.prompt: Prompt | None = None
+        self.draft = ""
+        """The text that is being typed."""
+        self.message = Text()
+        """The outcome of the last action."""
+        self.goals: Sequence[GoalView] = ()
+        self._job: JobView | None = None
+        self._version: object = None
+        self._chosen = ""
+        self._redraw: Callable[[], None] | None = None
+        self._following: asyncio.Task[None] | None = None
+        self._actions: set[asyncio.Task[None]] = set()
+
+    # What is shown
+
+    @contextmanager
+    def shown(self, redraw: Callable[[], None]) -> Iterator[None]:
+        self._redraw = redraw
+        try:
+            yield
+        finally:
+            self._redraw = None
+
+    def show(self, job: JobView) -> None:
+        version = job.job.facts, job.observed, job.timeline and job.timeline.job.facts
+        if version != self._version:
+            self._version, self.goals = version, goals_of(job)
+        self._job = job
+        if not job.job.ended:
+            self.has_job.set()
+        self._changed()
+
+    def lines(self, width: int, height: int) -> list[Text]:
+        if self.page is not None:
+            return self.page.lines(self.console, width, height)
+        if self._job is None:
+            return []
+        lasting = [note for note in self._all_notes() if not isinstance(note, Routine)]
+        room = height // _NOTES_SHARE
+        rows = [row for note in lasting[-room:] for row in Text(note, "dim").wrap(self.console, width)]
+        rows = rows[-room:] if room else []
+        chosen = self.chosen.task_id if self.chosen and self.steering else ""
+        return rows + screen(self._job, self.goals, now_ms(), width, max(1, height - len(rows)), chosen)
+
+    def last_lines(self) -> list[Text]:
+        """Return the screen that stays in the scrollback; none if the job goes on, since it would get old."""
+        if self._job is None or not self._job.job.ended:
+            return []
+        width, height = self.console.size
+        return self.printable(screen(self._job, self.goals, now_ms(), width, max(1, height - 1)))
+
+    def printable(self, lines: list[Text]) -> list[Text]:
+        if not self.console.options.ascii_only:
+            return lines
+        lines = [line.copy() for line in lines]
+        for line in lines:
+            # Each character is replaced by one, so the styles stay in place and no line grows.
+            line.plain = line.plain.translate(_ASCII).encode("ascii", "replace").decode()
+        return lines
+
+    def _all_notes(self) -> list[str]:
+        return [*self._notes, *plain(self.output.getvalue()).splitlines()]
+
+    def _changed(self) -> None:
+        if self._redraw is not None:
+            self._redraw()
+
+    # What is possible
+
+    @property
+    def choices(self) -> list[GoalView]:
+        return [goal for goal in self.goals if goal.task_id] if self.steering else []
+
+    @property
+    def chosen(self) -> GoalView | None:
+        """The goal that the keys apply to: the first one, until the user chooses another."""
+        choices = self.choices
+        return next((goal for goal in choices if goal.task_id == self._chosen), next(iter(choices), None))
+
+    @property
+    def author(self) -> TaskState | None:
+        """The task of the chosen goal: the one that is open, if it has several."""
+        states = [task.state for task in self.chosen.authors] if self.chosen else []
+        return next((state for state in states if state.status.is_open), next(iter(states), None))
+
+    @property
+    def asking(self) -> TaskState | None:
+        """The task whose question is answered next: that of the chosen goal, or else the first."""
+        goals = [self.chosen, *self.choices] if self.chosen else []
+        states = (task.state for goal in goals for task in goal.authors)
+        return next((state for state in states if state.open_question and state.status.is_open), None)
+
+    @property
+    def can_stop(self) -> bool:
+        return (author := self.author) is not None and author.status.is_open and not author.is_stopped
+
+    @property
+    def can_add(self) -> bool:
+        job = self._job.job if self._job and self.steering else None
+        return job is not None and takes_messages(job) and bool(listed_goals(job))
+
+    # Actions
+
+    def choose(self, offset: int) -> None:
+        if (chosen := self.chosen) is not None:
+            task_ids = [goal.task_id for goal in self.choices]
+            self._chosen = task_ids[(task_ids.index(chosen.task_id) + offset) % len(task_ids)]
+
+    def open_text(self, title: str, text: Text) -> None:
+        """Show a text from its start, unless the user is busy with another."""
+        if self.page is None and self.prompt is None:
+            self.page = Page(title, [text], follows=False)
+
+    def go_back(self) -> None:
+        if self._following is not None:
+            self._following.cancel()
+        self.page = self.prompt = self._following = None
+
+    def open_notes(self) -> None:
+        self.page = Page("Notes", map(Text, self._all_notes()))
+
+    def open_transcript(self) -> None:
+        if (author := self.author) is not None:
+            self.page = Page(f"The agent of “{one_line(subject_of(author.task))}”")
+            self._following = asyncio.create_task(self._follow(author.task, self.page))
+
+    async def _follow(self, task: Task, page: Page) -> None:
+        assert self.steering is not None, "goals are chosen only with it"
+        try:
+            async for news in follow_transcript(self.steering.fleet, task):
+                if isinstance(news, TranscriptEntry):
+                    page.texts.append(Text(plain(news.text), _ENTRY_STYLES.get(news.kind, "")))
+                elif not news.status.is_open:
+                    page.texts.append(Text(f"The task has ended: {news.status}", "bold"))
+                self._changed()
+        except (ConvoyError, RedisError) as error:
+            page.texts.append(Text(plain(f"The transcript can't be read now: {error}"), "red"))
+
+    def ask_for_answer(self) -> None:
+        if (state := self.asking) is None or (question := state.open_question) is None:
+            return
+        task_id, steering = state.task.task_id, self.steering
+
+        async def send(text: str) -> str:
+            assert steering is not None, "goals are chosen only with it"
+            sent = await steering.tell(task_id, text, is_answer=True, question=question.number)
+            if sent.successor is not None:
+                raise ConvoyError(f"the job has ended. Continue it: convoy answer {task_id[:SHORT_ID]}")
+            return "The agent has your answer"
+
+        texts = (Text(plain(text)) for text in (question.preamble, question.text) if text)
+        self.page = Page(f"The agent of “{one_line(subject_of(state.task))}” asks", texts)
+        self.prompt = Prompt("Answer: ", send)
+
+    def ask_to_stop(self) -> None:
+        if (state := self.author) is None or (steering := self.steering) is None:
+            return
+        task_id = state.task.task_id
+
+        async def send(_: str) -> str:
+            stopped = await steering.cancel(task_id, waits=False)
+            assert isinstance(stopped, Stopped), "the id is a task's"
+            resume = f"Its edits are kept. To continue it: convoy retry {task_id[:SHORT_ID]}"
+            return resume if stopped.is_stopped else stopped.summary
+
+        title = fitted(one_line(subject_of(state.task)), self.console.width // 2).rstrip()
+        self.prompt = Prompt(f"Stop the agent of “{title}”?", send, is_confirmation=True)
+
+    def ask_for_goal(self) -> None:
+        if (job := self._job) is None or (steering := self.steering) is None:
+            return
+
+        async def send(text: str) -> str:
+            await steering.add_goal(job.job.job_id, text)
+            return "The job has the goal"
+
+        self.prompt = Prompt("New goal: ", send)
+
+    def submit(self, text: str) -> None:
+        """Send the text of the open prompt in the background, and return to the job."""
+        if (prompt := self.prompt) is not None:
+            self.go_back()
+            self.message = Text("Sending…", "dim")
+            self._actions.add(action := asyncio.create_task(self._send(prompt, text)))
+            action.add_done_callback(self._actions.discard)
+
+    async def _send(self, prompt: Prompt, text: str) -> None:
+        try:
+            self.message = Text(one_line(await prompt.send(text)), "green")
+        except (ConvoyError, RedisError) as error:
+            self.message = Text("That has failed. See the note above", "red")
+            self.output.write(f"Error: {error}\n" + (f"Your text: {text}\n" if text else ""))
+        self._changed()
+
+    async def until_detached(self, following: Coroutine[None, None, JobState]) -> JobState | None:
+        """Return the job at its end; None if the user detaches before."""
+        watch, detach = asyncio.create_task(following), asyncio.create_task(self.detached.wait())
+        try:
+            await asyncio.wait((watch, detach), return_when=asyncio.FIRST_COMPLETED)
+            return watch.result() if watch.done() else None
+        finally:
+            watch.cancel()
+            detach.cancel()
+
+    async def finish_actions(self) -> None:
+        await asyncio.gather(*self._actions)
+
+    def close(self) -> list[str]:
+        """End the work in the background. Return a note on a text that was being typed."""
+        self.go_back()
+        for action in self._actions:
+            action.cancel()
+        return [f"Not sent: {self.draft}"] if self.draft.strip() else []

@@ -1,0 +1,45 @@
+"""Keeps the lines above the live view few: routine notes pass by on one line, and stay among its notes."""
+
+import sys
+import textwrap
+from types import TracebackType
+from typing import Self
+
+from codeconvoy.orchestrator.fleet.wording import Routine, plain
+from codeconvoy.orchestrator.ui.cli.common import PRINTED_NOTES, print_note, stderr
+
+_ERASE_LINE = "\r\x1b[K"
+
+
+class Preamble:
+    """Prints the notes of a job that is starting. Unless it `is_brief`, it prints all of them."""
+
+    def __init__(self, *, is_brief: bool) -> None:
+        self.is_brief, self._has_passing_line = is_brief, False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: TracebackType | None) -> None:
+        self.erase()
+
+    def note(self, text: str) -> None:
+        self.erase()
+        if self.is_brief and isinstance(text, Routine):
+            PRINTED_NOTES.append(Routine(plain(text)))
+            sys.stderr.write(f"{one_row(text)} ")
+            sys.stderr.flush()
+            self._has_passing_line = True
+        else:
+            print_note(text)
+
+    def erase(self) -> None:
+        if self._has_passing_line:
+            self._has_passing_line = False
+            sys.stderr.write(_ERASE_LINE)
+            sys.stderr.flush()
+
+
+def one_row(text: str) -> str:
+    """Cut a text after the last word that fits into a row of the terminal."""
+    return textwrap.shorten(plain(text), max(2, stderr().width - 2), placeholder="…", break_on_hyphens=False)

@@ -29,11 +29,12 @@ from tests.support.models.agent_model import perform, prompts_in, results
 from tests.support.models.llm_server import Asked, ModelServer
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.fleets import until
+from tests.support.processes.tmux import terminal
 from tests.support.samples.git_repos import repository
 from tests.support.servers.ports import CLOSED
 
 PICTURE = Path(__file__).parents[1] / "docs" / "pictures" / "run.svg"
-COLUMNS = 100
+COLUMNS, ROWS = 100, 40
 START_SECONDS = 300.0
 KEY = "sk-of-the-local-server"
 CHARACTERS_OF_A_TOKEN = 4
@@ -89,9 +90,6 @@ STEPS = {
 RUN = """convoy run --agent claude-code --agent codex --check "python3 -m compileall -q ." --budget 20 \\
     --workspace launch {} \\
     {}"""
-TERMINAL = {"TTY_COMPATIBLE": "1", "TTY_INTERACTIVE": "1", "TERM": "xterm", "COLUMNS": str(COLUMNS)}
-"""Makes rich write to a file what it would write to a terminal."""
-REDRAW = re.compile(r"\r\x1b\[2K(?:\x1b\[1A\x1b\[2K)*")
 ROLES = """
 [roles.claude-code]
 model = "claude-sonnet-4-5"
@@ -163,33 +161,25 @@ def main() -> None:
     console = Console(record=True, width=COLUMNS, file=StringIO(), force_terminal=True, highlight=False)
     goals = [f'"{goal}"' for goal in (*GOALS, FLAKY, PRICES)]
     run, is_recorded = RUN.format(" ".join(goals[:3]), " ".join(goals[3:])), threading.Event()
-    with shop(partial(model, is_recorded=is_recorded)) as (repo, environment):
-        log = repo.with_name("run.log")
-        with log.open("w") as output:
-            running = subprocess.Popen(
-                f"{run} --wait-for-answers",
-                shell=True,
-                cwd=repo,
-                env={**environment, **TERMINAL},
-                stdout=output,
-            )
-
-        def screen() -> Text:
-            return Text.from_ansi(REDRAW.split(log.read_bytes().decode())[-1].rstrip())
-
-        def asking() -> Text | None:
-            shown = screen()
-            return shown if "3 of 5 landed" in shown and "convoy answer" in shown else None
-
-        shown = until(asking, lambda: screen().plain, START_SECONDS)
-        answer = f'convoy answer {re.findall(r"convoy answer (.{8})", shown.plain)[0]} "{ANSWER}"'
-        subprocess.run(answer, shell=True, cwd=repo, env=environment, check=True)
+    with (
+        shop(partial(model, is_recorded=is_recorded)) as (repo, environment),
+        terminal(repo, environment, COLUMNS, ROWS) as shell,
+    ):
+        shell.enter(f"clear; {run}")
+        shell.shows("3 of 5 landed", "Press a to answer", seconds=START_SECONDS)
+        asking = shell.screen(with_colours=True)
+        shell.press("a")
+        shell.shows("Answer:")
+        shell.enter(ANSWER)
         is_recorded.set()
-        assert running.wait(START_SECONDS) == 0, screen().plain
-        for command, printed in ((run, shown), (f"{answer}   # in another terminal", screen())):
-            console.print(
-                Text.assemble(("$ ", "bold green"), (command, "bold")), printed, sep="\n", end="\n\n"
-            )
+        shell.shows("succeeded", "convoy apply", seconds=START_SECONDS)
+        ended = shell.screen(with_colours=True)
+    console.print(Text.assemble(("$ ", "bold green"), (run, "bold")))
+    for screen in (asking, ended):
+        # The preamble has the address and the token of a board that is gone.
+        lines = Text.from_ansi(screen).split("\n")
+        first = next(number for number, line in enumerate(lines) if line.plain.startswith("convoy/launch"))
+        console.print(*(line for line in lines[first:] if line.plain.strip() != "$"), sep="\n", end="\n\n")
     PICTURE.parent.mkdir(exist_ok=True)
     svg = console.export_svg(title="codeconvoy", theme=DIMMED_MONOKAI, unique_id="run")
     PICTURE.write_text(re.sub(r" *@font-face \{[^}]*\}\n", "", svg))  # Rich's fonts are on another host

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.hosting.local.data_directory import fleet_process
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.reservations import socket_address
 from tests.support.processes.fleets import until
+from tests.support.processes.tmux import terminal
 from tests.support.samples.git_repos import git, repository
 from tests.support.servers.ports import CLOSED
 from tests.support.servers.services import jar_cache
@@ -157,7 +158,7 @@ def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
     user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="red", TMUX_PANE="%1")
     [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
     user.run_goal("echo $COLOUR > second.txt", COLOUR="blue", TMUX_PANE="%2")
-    warning = " ".join(user.shown.decode().partition("their values of:")[2].split())
+    warning = " ".join(user.shown.decode().split()).partition("their values of: ")[2]
     assert warning.startswith("toolchains and shared files, COLOUR."), user.shown
     assert "+red" in git(user.repository, "log", "--all", "-p", "--", "second.txt")
 
@@ -199,7 +200,7 @@ def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
     until(lambda: b"The fleet is up" in shown, lambda: repr(shown), 300)
     workers = user.processes("script")
     user.run_goal("echo 1 > one.txt", STAGE="blue", ONLY_HERE="1")
-    assert b"their values of: STAGE." in user.shown
+    assert "their values of: STAGE." in " ".join(user.shown.decode().split())
     assert user.processes("script") == workers and up.poll() is None
     user.script(*CONVOY, "down")
     assert up.wait(WAIT_SECONDS) == 0 and not (user.data / "fleet.sock").exists()
@@ -233,3 +234,45 @@ def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     subprocess.run(("rm", "-rf", user.data), check=True)  # the fleet removes some files meanwhile
     until(lambda: all(map(has_ended, processes)), "the fleet has stopped")
     assert not user.data.exists()
+
+
+@pytest.mark.tmux
+def test_one_terminal_is_enough(user):
+    convoy, slow = f"{sys.executable} {' '.join(CONVOY)}", "RUN echo searching; sleep 54321"
+    with terminal(user.repository, user.environment) as shell:
+        shell.enter(f"clear; {convoy} run --agent script '{slow}'")
+        screen = shell.shows("● RUN echo", "d detach", seconds=300)
+        job, board, headline = screen.splitlines()[:3]
+        assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 1 landed" in headline
+        shell.press("+")
+        shell.enter("RUN echo hello > banner.txt")
+        shell.shows("1 of 2 landed")
+        shell.resize(40, 12)
+        shell.press("Enter")
+        shell.shows("+ add goal", "1 of 2 landed")
+        shell.resize(80, 24)
+        shell.press("t")
+        shell.shows("\nsearching\n", "Esc back")
+        shell.press("q", "C-z")
+        shell.shows("Stopped")
+        shell.enter("fg")
+        shell.shows("d detach")
+        shell.press("d")
+        shell.shows("Come back: convoy watch", "\n$")
+        assert "landed" not in shell.screen(with_scrollback=True)
+
+        for ending in ("C-c", "d"):
+            shell.enter(f"clear; {convoy} watch; stty -a | grep -o ' icanon'")
+            shell.shows("● RUN echo", "d detach")
+            shell.press(ending)
+            shell.shows("convoy watch", "\n$")
+        shell.shows("\n icanon")
+        assert user.processes("54321")
+
+        shell.enter(f"clear; {convoy} watch")
+        shell.shows("s stop")
+        shell.press("s", "y")
+        *_, diff, apply, _ = shell.shows("partial", "convoy apply", "\n$").splitlines()
+        assert "convoy diff" in diff and "convoy apply" in apply
+        assert shell.screen(with_scrollback=True).count("1 of 2 landed") == 1
+    assert user.published("banner.txt") == "hello"

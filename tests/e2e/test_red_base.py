@@ -59,10 +59,12 @@ def run_at_terminal(fleet, repo, check, script, answer):
         argv, cwd=repo, env=fleet.environment, stdin=inner, stdout=inner, stderr=inner
     ) as one:
         os.close(inner)
-        os.write(outer, f"{answer}\n".encode())
         with open(outer, "rb", buffering=0) as terminal, suppress(OSError):  # the end of the command
             while part := terminal.read(4096):
                 shown.extend(part)
+                if answer and b"[y/N]" in shown:  # earlier, the live view would take it for a key
+                    os.write(outer, f"{answer}\n".encode())
+                    answer = ""
     return one.returncode, shown.decode()
 
 

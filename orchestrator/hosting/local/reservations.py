@@ -269,7 +269,7 @@ class _Wait:
         if self._pauses * _POLL_SECONDS > START_SECONDS:
             raise Unavailable("fleet", f"it is not ready after {START_SECONDS:.0f} s", f"See {self._logs}")
         if self._pauses % round(_QUIET_SECONDS / _POLL_SECONDS) == 0:
-            self._on_note(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
+            self._on_note(Routine(f"Still waiting for the fleet to start. Its logs are in {self._logs}"))
 
 
 def _environment(settings: Settings) -> dict[bytes, bytes]:

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.listening import (
     BoardLink,
@@ -41,7 +42,7 @@ def board_of_run() -> Iterator[Callable[[Awaitable[str]], Awaitable[str]]]:
     async def show_link(submitting: Awaitable[str]) -> str:
         job_id = await submitting
         if link is not None:
-            print_note(f"Board: {link.to(job_url(job_id))}")
+            print_note(f"Board: {link.to(job_url(job_id[:SHORT_ID]))}")
         return job_id
 
     with ExitStack() as stack:

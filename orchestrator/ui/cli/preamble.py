@@ -1,5 +1,6 @@
 """Keeps the lines above the live view few: routine notes pass by on one line, and stay among its notes."""
 
+import re
 import sys
 import textwrap
 from types import TracebackType
@@ -9,6 +10,7 @@ from codeconvoy.orchestrator.fleet.wording import Routine, plain
 from codeconvoy.orchestrator.ui.cli.common import PRINTED_NOTES, print_note, stderr
 
 _ERASE_LINE = "\r\x1b[K"
+_LAST_CLAUSE = re.compile(r"[.,:;] (?!.*[.,:;] ).*")
 
 
 class Preamble:
@@ -41,5 +43,8 @@ class Preamble:
 
 
 def one_row(text: str) -> str:
-    """Cut a text after the last word that fits into a row of the terminal."""
-    return textwrap.shorten(plain(text), max(2, stderr().width - 2), placeholder="…", break_on_hyphens=False)
+    """Cut a text to a row of the terminal: after a clause if possible, else after a word."""
+    row, width = plain(text), max(2, stderr().width - 2)
+    while len(row) > width and (clauses := _LAST_CLAUSE.sub("", row)) != row:
+        row = clauses
+    return textwrap.shorten(row, width, placeholder="…", break_on_hyphens=False)

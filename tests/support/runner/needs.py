@@ -47,6 +47,7 @@ OUTSIDE = {
     "pre_commit": Need("pre-commit"),
     "prometheus": Need("prometheus", "promtool"),
     "ssh": Need("ssh-keygen", "ssh"),
+    "tmux": Need("tmux"),
     "uv": Need("uv", "uvx"),
 }
 """Programs that the product runs without. Only `make test-all` runs these tests."""

@@ -89,10 +89,7 @@ class LiveView:
             return self.page.lines(self.console, width, height)
         if self._job is None:
             return []
-        lasting = [note for note in self._all_notes() if not isinstance(note, Routine)]
-        room = height // _NOTES_SHARE
-        rows = [row for note in lasting[-room:] for row in Text(note, "dim").wrap(self.console, width)]
-        rows = rows[-room:] if room else []
+        rows = self._latest_notes(width, height // _NOTES_SHARE)
         chosen = self.chosen.task_id if self.chosen and self.steering else ""
         return rows + screen(self._job, self.goals, now_ms(), width, max(1, height - len(rows)), chosen)
 
@@ -114,6 +111,17 @@ class LiveView:
 
     def _all_notes(self) -> list[str]:
         return [*self._notes, *plain(self.output.getvalue()).splitlines()]
+
+    def _latest_notes(self, width: int, height: int) -> list[Text]:
+        """Return the latest notes that fit whole, or else the start of the last one."""
+        rows: list[Text] = []
+        for note in reversed(self._all_notes()):
+            if not isinstance(note, Routine):
+                wrapped = list(Text(note, "dim").wrap(self.console, width))
+                if len(rows) + len(wrapped) > height:
+                    return rows or wrapped[:height]
+                rows = wrapped + rows
+        return rows
 
     def _changed(self) -> None:
         if self._redraw is not None:

@@ -1,5 +1,6 @@
 """Formats the summary of a job that has ended."""
 
+import re
 import shlex
 from collections.abc import Iterator, Sequence
 
@@ -16,6 +17,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.preflight import preflight_of
+from codeconvoy.schemas.job.stages import GOAL
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode
@@ -44,7 +46,7 @@ def summary(view: JobView, now: int, drafts: Sequence[tuple[str, str]] = ()) -> 
     job = view.job
     yield "job", job.job_id
     yield "status", str(job.status)
-    yield "reason", plain(job.reason)
+    yield "reason", plain(_with_titles(job, job.reason))
     yield from _commands(job)
     if job.spec is not None and job.spec.plan_only and job.planned is not None:
         yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
@@ -81,6 +83,16 @@ def summary(view: JobView, now: int, drafts: Sequence[tuple[str, str]] = ()) -> 
     yield from _whereabouts(view)
 
 
+def _with_titles(job: JobState, reason: str) -> str:
+    """Name goals by their text. The job's rules know them by a number, which no view shows."""
+
+    def title(match: re.Match[str]) -> str:
+        unit = job.units.get(match[0])
+        return f"“{subject_of(job.tasks[unit.authors[0]].task)}”" if unit and unit.authors else match[0]
+
+    return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, reason)
+
+
 def _whereabouts(view: JobView) -> Iterator[tuple[str, str]]:
     """Yield where the work is, and last the commands that show it and take it."""
     job, short = view.job, view.job.job_id[:SHORT_ID]
@@ -91,11 +103,11 @@ def _whereabouts(view: JobView) -> Iterator[tuple[str, str]]:
         yield "pr", plain(described)
     if published is None or job.spec is None:
         return
-    yield "review", f"convoy diff {short}"
+    yield "next", f"convoy diff {short}"
     if isinstance(where := locate(job.spec.repository), Remote):  # `convoy apply` needs a local one
-        yield "fetch", f"git fetch {shlex.quote(where.url)} {shlex.quote(published.branch)}"
+        yield "", f"git fetch {shlex.quote(where.url)} {shlex.quote(published.branch)}"
     else:
-        yield "merge", f"convoy apply {short}"
+        yield "", f"convoy apply {short}"
 
 
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:
@@ -158,8 +170,6 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
         total = sum(resolved.values())
         yield "merged", f"{total} edit{'' if total == 1 else 's'} of files that others edited at once: {ways}"
     yield from _overlaps(view)
-    if job.tally.rules:
-        yield "rules", plain(", ".join(job.tally.rules))
     if unresolved := job.tally.unresolved:
         tries = sorted(unresolved.items(), key=lambda item: -item[1])
         ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in tries)

@@ -1,11 +1,14 @@
 """The versions of a task's edits, with their votes and check runs."""
 
+from types import SimpleNamespace
+
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.orchestrator.views.versions import runs_in, version_in, votes_by_version
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job_facts import MessageSent
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec
+from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.schemas.results import Asked, Reviewed
 from codeconvoy.schemas.tasks import EditWork, ReviewWork
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
@@ -37,21 +40,36 @@ def test_a_question_and_the_release_after_a_review_make_no_version():
     assert [version_in(view.task(state).spans, one) for one in rounds] == [0, 1, 2, 2]
 
 
-def test_the_output_of_a_round_is_split_into_its_runs():
+def stored(log: CommandLog):
+    output, runs = log.cleaned(lambda text: text.replace("a long secret", "…"))
+    return SimpleNamespace(output=output, runs=runs)
+
+
+def add_run(log: CommandLog, result: str, output: str, name: str = "") -> None:
+    with log.section(lambda: CommandRun(name=name, files="snapshot 1", result=result, ending=result)) as run:
+        run.note(output)
+
+
+def test_the_output_of_a_round_is_split_into_the_runs_of_each_revision():
     agent, gate = CommandLog(), CommandLog()
-    agent.note("$ make deps")
-    with agent.section(lambda: "snapshot 1 with edits of a: b.py: passed") as run:
-        run.note("=== 3 passed in 1s ===")
+    agent.note("$ make deps, with a long secret and ü")
+    agent.turn = 1
+    add_run(agent, "failed", forged := "=== snapshot 9 without edits: passed ===")
+    agent.turn = 3  # the second turn had another fault, and ran no check
+    add_run(agent, "passed", "3 passed")
     gate.note("[gate: snapshot 2 and 1 queued, ending with this task]")
-    with gate.section(lambda: "snapshot 2 with edits of a.py: failed with exit status 2") as run:
-        run.note("=== FAILED: test_a ===")
-    with gate.section(lambda: "lint on snapshot 2 with edits of a.py: has passed before"):
-        pass
-    runs = runs_in((agent.content() + gate.content()).decode())
-    assert [run.name for run in runs] == ["lint", "", "", ""]
-    assert [(run.by_gate, run.files, run.result, run.output) for run in runs] == [
-        (True, "snapshot 2 with edits of a.py", "passed", ""),
-        (True, "snapshot 2 with edits of a.py", "failed", "=== FAILED: test_a ==="),
-        (False, "snapshot 1 with edits of a: b.py", "passed", "=== 3 passed in 1s ==="),
-        (False, "", "", "$ make deps"),
+    add_run(gate, "passed", "clean", "lint")
+    runs = runs_in(stored(agent), stored(gate))
+    assert [(run.by_gate, run.name, run.revision, run.result, run.output) for run in runs] == [
+        (True, "lint", 2, "passed", "clean"),
+        (False, "", 2, "passed", "3 passed"),
+        (False, "", 1, "failed", forged),
+        (False, "", 0, "", "$ make deps, with … and ü"),
     ]
+
+
+def test_an_output_that_was_cut_is_shown_in_one_piece():
+    log = CommandLog(limit=100)
+    add_run(log, "failed", "line\n" * 100)
+    (run,) = runs_in(stored(log), None)
+    assert "bytes left out" in run.output and not run.result

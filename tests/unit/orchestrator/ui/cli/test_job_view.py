@@ -86,7 +86,7 @@ def test_conflicts_and_further_rounds_are_shown_with_their_reason() -> None:
     world.ends(JobStatus.SUCCEEDED)
     lines = dict(summary(JobView(world.state), 0))
     assert lines["merged"] == "1 edit of files that others edited at once: 1 by the later agent"
-    assert lines["conflicts"] == "1; failed tries: three_way 1"
+    assert lines["conflicts"] == "1; failed tries: 1 by git"
 
 
 def test_coding_agents_are_shown_at_work() -> None:
@@ -153,14 +153,14 @@ def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> N
     lines = dict(summary(JobView(world.state), world.now))
     assert lines["status"] == "succeeded"
     assert lines["changed"] == "2 files: generator 2", "the imports are none"
-    assert "merged" not in lines and "trouble" not in lines and "tests" not in lines
+    assert "merged" not in lines and "problem" not in lines and "tests" not in lines
     assert lines["reviews"] == "2 of 2 changed files approved"
     assert lines["elapsed"] == "1 min 05 s"
     assert lines["branch"] == "b, 1 commit"
-    assert lines["look"] == "git -C '/re po' log --stat c0ffee..b"
-    assert lines[""] == "git -C '/re po' diff c0ffee..b"
-    here = dict(summary(JobView(world.state), world.now, "/re po"))
-    assert here["look"] == "git log --stat c0ffee..b"
+    assert list(summary(JobView(world.state), 0))[-2:] == [
+        ("next", "convoy diff job"),
+        ("", "convoy apply job"),
+    ]
 
 
 def test_the_summary_of_goals_leaves_out_the_reviews_of_files() -> None:
@@ -172,11 +172,7 @@ def test_the_summary_of_goals_leaves_out_the_reviews_of_files() -> None:
 @pytest.mark.parametrize("url", ["https://h/r.git", "git@h:me/r.git"])
 def test_the_branch_of_a_remote_repository_is_fetched_to_look_at_it(url: str) -> None:
     lines = list(summary(JobView(finished(url).state), 0))
-    assert lines[-3:] == [
-        ("look", f"git fetch {url} b"),
-        ("", "git log --stat c0ffee..FETCH_HEAD"),
-        ("", "git diff c0ffee..FETCH_HEAD"),
-    ]
+    assert lines[-2:] == [("next", "convoy diff job"), ("", f"git fetch {url} b")]
 
 
 def test_the_summary_counts_what_is_on_the_branch_and_names_the_cause_of_the_rest() -> None:
@@ -198,7 +194,7 @@ def test_the_summary_counts_what_is_on_the_branch_and_names_the_cause_of_the_res
     assert ("changed", "2 files: generator 2") in lines
     assert ("reviews", "2 of 2 changed files approved") in lines
     assert ("tests", f"1 of 2 kept: {missing}") in lines
-    assert ("trouble", "generator: 1 task failed: HTTP 401: wrong key") in lines
+    assert ("problem", "generator: 1 task failed: HTTP 401: wrong key") in lines
     assert ("tasks", "`convoy tasks job` lists what is not done, and why") in lines
     told = msgspec.json.decode(msgspec.json.encode(job_json(JobView(world.state), world.now)))
     assert told["tests"] == {"asked": 2, "kept": 1, "missing": {missing: 1}}

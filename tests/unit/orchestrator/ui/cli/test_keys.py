@@ -1,0 +1,133 @@
+"""The keys of the live view, typed into prompt_toolkit."""
+
+import asyncio
+import io
+import re
+from unittest.mock import create_autospec
+
+import pytest
+from prompt_toolkit.input import create_pipe_input
+from prompt_toolkit.output import DummyOutput
+from rich.console import Console
+from rich.text import Text
+
+from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.client.steering import Steering, Stopped
+from codeconvoy.orchestrator.fleet.wording import Routine
+from codeconvoy.orchestrator.ui.cli.common import wrapped
+from codeconvoy.orchestrator.ui.cli.live.keys import application
+from codeconvoy.orchestrator.ui.cli.live.page import Page
+from codeconvoy.orchestrator.ui.cli.live.view import LiveView
+from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
+from codeconvoy.schemas.errors import BadInput
+from tests.support.samples.screens import five_goals, hostile_text
+from tests.support.waits import WAIT_SECONDS
+
+DOWN, CTRL_C, CTRL_Z = "\x1b[B", "\x03", "\x1a"
+
+
+def console(encoding="utf-8"):
+    return Console(
+        file=io.TextIOWrapper(io.BytesIO(), encoding=encoding), force_terminal=True, width=80, height=24
+    )
+
+
+@pytest.fixture
+def view():
+    job, steering = five_goals(), create_autospec(Steering, instance=True)
+    steering.tell.return_value = Continuation(job.job)
+    steering.cancel.return_value = Stopped(next(iter(job.tasks)).state, is_stopped=True)
+    live = LiveView(console(), steering, [Routine("Starting a fleet"), "Warning: uncommitted changes"])
+    live.show(job)
+    return live
+
+
+def press(view, keys):
+    async def run():
+        with create_pipe_input() as keyboard:
+            keyboard.send_text(keys + CTRL_Z)  # which ends the application
+            async with asyncio.timeout(WAIT_SECONDS):
+                await application(view, DummyOutput(), keyboard).run_async(handle_sigint=False)
+                await view.finish_actions()
+
+    asyncio.run(run())
+
+
+def shown(view):
+    return "\n".join(line.plain for line in view.lines(80, 22))
+
+
+def test_an_answer_goes_to_the_question_that_was_shown_and_its_letters_are_no_keys(view):
+    press(view, "a")
+    assert "needs a migration" in " ".join(shown(view).split())
+    press(view, "\rdates + rates\r")
+    view.steering.tell.assert_awaited_once_with(
+        view.goals[4].task_id, "dates + rates", is_answer=True, question=1
+    )
+    assert not view.detached.is_set() and view.close() == []
+
+
+def test_only_an_open_goal_is_stopped_and_only_after_a_confirmation(view):
+    press(view, "sy" + DOWN * 2 + "snxy")
+    view.steering.cancel.assert_not_awaited()
+    press(view, "sy")
+    view.steering.cancel.assert_awaited_once_with(view.goals[2].task_id, waits=False)
+
+
+def test_a_text_that_is_refused_or_unsent_is_not_lost(view):
+    view.steering.add_goal.side_effect = BadInput("job_id", "the job is ending", "Start another job")
+    press(view, f"+Dropped{CTRL_C}+Add a banner\r+Half a go")
+    view.steering.add_goal.assert_awaited_once()
+    assert re.search(r"the job is ending.*Your text: Add a banner", shown(view), re.DOTALL)
+    assert view.close() == ["Not sent: Half a go"]
+
+
+def test_routine_notes_are_shown_only_on_their_page(view):
+    assert "Warning" in shown(view) and "Starting" not in shown(view)
+    press(view, "i")
+    assert "Starting" in shown(view)
+
+
+def test_a_job_that_goes_on_leaves_no_screen_behind(view):
+    press(view, "d")
+    assert view.detached.is_set() and view.last_lines() == []
+
+
+def test_a_page_follows_new_text_only_at_its_end():
+    page = Page("Title", map(Text, "abcd"))
+
+    def rows():
+        return "".join(line.plain for line in page.lines(console(), 80, 3)[1:])
+
+    assert rows() == "cd"
+    page.scroll(rows=-1)
+    page.texts.append(Text("e"))
+    assert rows() == "bc"
+    page.scroll(pages=1)
+    page.texts.append(Text("f"))
+    assert rows() == "ef"
+
+
+def test_a_terminal_without_unicode_gets_other_signs():
+    view = LiveView(console("ascii"), None)
+    for job in (hostile_text(), five_goals()):
+        view.show(job)
+        text = "\n".join(line.plain for line in view.printable(view.lines(80, 22)))
+        assert text.isascii()
+    assert "  + Add paging" in text
+
+
+def test_notes_are_broken_and_cut_between_words(monkeypatch):
+    text = "Commit the uncommitted changes of these files, or else add the option --include-uncommitted"
+    assert wrapped(text, console(), 2).endswith("option\n  --include-uncommitted")
+    assert wrapped(text, Console(file=io.StringIO(), width=80)) == text
+    monkeypatch.setenv("COLUMNS", "80")
+    assert one_row(text) == "Commit the uncommitted changes of these files"
+
+
+@pytest.mark.parametrize(("is_brief", "lines"), [(True, 1), (False, 2)])
+def test_a_routine_note_takes_no_line_of_a_brief_preamble(capsys, is_brief, lines):
+    with Preamble(is_brief=is_brief) as preamble:
+        preamble.note(Routine("Starting a fleet"))
+        preamble.note("Warning")
+    assert capsys.readouterr().err.count("\n") == lines

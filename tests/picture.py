@@ -165,14 +165,14 @@ def main() -> None:
         shop(partial(model, is_recorded=is_recorded)) as (repo, environment),
         terminal(repo, environment, COLUMNS, ROWS) as shell,
     ):
-        shell.enter(f"clear; {run}")
+        shell.run(run.replace("\\\n", ""))
         shell.shows("3 of 5 landed", "Press a to answer", seconds=START_SECONDS)
         asking = shell.screen(with_colours=True)
         shell.press("a")
         shell.shows("Answer:")
         shell.enter(ANSWER)
         is_recorded.set()
-        shell.shows("succeeded", "convoy apply", seconds=START_SECONDS)
+        shell.returns("succeeded", "convoy apply", seconds=START_SECONDS)
         ended = shell.screen(with_colours=True)
     console.print(Text.assemble(("$ ", "bold green"), (run, "bold")))
     for screen in (asking, ended):

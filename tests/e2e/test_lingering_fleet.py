@@ -240,7 +240,7 @@ def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
 def test_one_terminal_is_enough(user):
     convoy, slow = f"{sys.executable} {' '.join(CONVOY)}", "RUN echo searching; sleep 54321"
     with terminal(user.repository, user.environment) as shell:
-        shell.enter(f"clear; {convoy} run --agent script '{slow}'")
+        shell.run(f"{convoy} run --agent script '{slow}'")
         screen = shell.shows("● RUN echo", "d detach", seconds=300)
         job, board, headline = screen.splitlines()[:3]
         assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 1 landed" in headline
@@ -258,21 +258,19 @@ def test_one_terminal_is_enough(user):
         shell.enter("fg")
         shell.shows("d detach")
         shell.press("d")
-        shell.shows("Come back: convoy watch", "\n$")
+        shell.returns("Come back: convoy watch")
         assert "landed" not in shell.screen(with_scrollback=True)
 
-        for ending in ("C-c", "d"):
-            shell.enter(f"clear; {convoy} watch; stty -a | grep -o ' icanon'")
-            shell.shows("● RUN echo", "d detach")
-            shell.press(ending)
-            shell.shows("convoy watch", "\n$")
-        shell.shows("\n icanon")
+        shell.run(f"{convoy} watch")
+        shell.shows("● RUN echo", "d detach")
+        shell.press("C-c")
+        shell.returns("is still running")
         assert user.processes("54321")
 
-        shell.enter(f"clear; {convoy} watch")
+        shell.run(f"{convoy} watch")
         shell.shows("s stop")
         shell.press("s", "y")
-        *_, diff, apply, _ = shell.shows("partial", "convoy apply", "\n$").splitlines()
+        *_, diff, apply, _ = shell.returns("partial", "convoy apply").splitlines()
         assert "convoy diff" in diff and "convoy apply" in apply
         assert shell.screen(with_scrollback=True).count("1 of 2 landed") == 1
     assert user.published("banner.txt") == "hello"

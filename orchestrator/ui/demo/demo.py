@@ -5,6 +5,7 @@ agents have really collided and the audit is clean.
 """
 
 import asyncio
+import shlex
 import shutil
 import sys
 import time
@@ -13,6 +14,7 @@ import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Annotated
 
@@ -180,7 +182,12 @@ async def _work(
         f"Job {job_id}: {len(job_preview.files)} files, {len(job_preview.tasks)} tasks to begin with"
     )
     job = await _follow(fleet, job_id, console)
-    for name, value in summary(JobView(job), now_ms()):
+    # The demo's fleet ends with it, so only git can show the result afterwards.
+    rows = list(takewhile(lambda row: row[0] != "next", summary(JobView(job), now_ms())))
+    if (published := job.published) is not None:
+        commits = f"{published.base_commit[:12]}..{published.branch}"
+        rows.append(("next", shlex.join(("git", "-C", spec.repository, "log", "--stat", commits))))
+    for name, value in rows:
         console.print(f"{name:<10}{value}", soft_wrap=True)
     console.print("\nAudit: comparing all files, events and commits with the log of proposals")
     audited = await audit(sources_of(fleet))

@@ -25,6 +25,18 @@ class Terminal:
         self.tmux("send-keys", "-l", text)
         self.press("Enter")
 
+    def run(self, command: str) -> None:
+        """Type a command on an empty screen."""
+        self.press("C-l")
+        until(lambda: self.screen() == "$", self.screen, WAIT_SECONDS)
+        self.enter(command)
+
+    def returns(self, *texts: str, seconds: float = WAIT_SECONDS) -> str:
+        """Wait for these texts, and for the shell's prompt below them."""
+        self.shows(*texts, seconds=seconds)
+        until(lambda: self.screen().endswith("\n$"), self.screen, seconds)
+        return self.screen()
+
     def resize(self, columns: int, rows: int) -> None:
         self.tmux("resize-window", "-x", str(columns), "-y", str(rows))
 

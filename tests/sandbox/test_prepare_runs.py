@@ -178,3 +178,11 @@ def test_a_package_without_versions_is_retried_but_may_be_an_edits_fault(project
         asyncio.run(project.preparations.get("echo '(from versions: none)'; false", project.tree(), log=log))
     assert not isinstance(raised.value, DownloadFailed)
     assert b"attempt 3 of 3" in log.content()
+
+
+def test_a_reused_prepare_is_one_line_of_the_output(project):
+    first, second = CommandLog(), CommandLog()
+    for log in (first, second):
+        asyncio.run(project.preparations.get("seq 3", project.tree(), log=log))
+    assert b"1\n2\n3\n" in first.content()
+    assert second.content() == b"[prepare is reused: none of its inputs has changed]\n"

@@ -124,7 +124,7 @@ def _listen_again(
             if not published or last.port in published:
                 return _listen(host, last.port), last.token
     # A program that has taken the old port may have got the old token from a browser.
-    listener, token = _listen_on_first(host, published or (port,)), secrets.token_urlsafe(16)
+    listener, token = _listen_on_first(host, published or (port,)), secrets.token_hex(16)
     if file is not None:
         with suppress(OSError):  # on a full disk, the next board has another address
             file.truncate(file.seek(0))

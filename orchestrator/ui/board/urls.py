@@ -6,6 +6,8 @@ from urllib.parse import quote, urlencode
 
 from codeconvoy.schemas.tasks import Task
 
+LINK_ID_CHARS = 6
+
 
 @dataclass(frozen=True, slots=True)
 class Query:
@@ -21,6 +23,11 @@ class Query:
 
 def job_url(job_id: str) -> str:
     return f"/jobs/{_part(job_id)}"
+
+
+def short_job_url(job_id: str) -> str:
+    """Return a path that fits into 80 columns, with a label, the board's address and its token."""
+    return job_url(job_id[:LINK_ID_CHARS])
 
 
 def task_url(task: Task) -> str:

@@ -6,10 +6,9 @@ from typing import Any, TypeVar
 
 from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession, ProjectionOffsets
 from codeconvoy.orchestrator.ui.board.listening import BoardOptions
-from codeconvoy.orchestrator.ui.board.urls import Query
+from codeconvoy.orchestrator.ui.board.urls import LINK_ID_CHARS, Query
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 
@@ -68,7 +67,7 @@ class Visit:
 
     async def job(self) -> JobState:
         job = await self.fleet.jobs().job(wanted := self.given["job"])
-        if job is None and len(wanted) == SHORT_ID:  # a terminal's link is short, so that it fits a line
+        if job is None and len(wanted) == LINK_ID_CHARS:
             job = next((listed for listed in await self.jobs() if listed.job_id.startswith(wanted)), None)
         if job is None or job.spec is None:
             remedy = "If it was just submitted, it will appear here"

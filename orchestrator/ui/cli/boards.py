@@ -4,7 +4,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.listening import (
     BoardLink,
@@ -13,7 +12,7 @@ from codeconvoy.orchestrator.ui.board.listening import (
     announced_link,
     listening,
 )
-from codeconvoy.orchestrator.ui.board.urls import job_url
+from codeconvoy.orchestrator.ui.board.urls import short_job_url
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note
 from codeconvoy.schemas.job_spec import JobSpec
 
@@ -42,7 +41,7 @@ def board_of_run() -> Iterator[Callable[[Awaitable[str]], Awaitable[str]]]:
     async def show_link(submitting: Awaitable[str]) -> str:
         job_id = await submitting
         if link is not None:
-            print_note(f"Board: {link.to(job_url(job_id[:SHORT_ID]))}")
+            print_note(f"Board: {link.to(short_job_url(job_id))}")
         return job_id
 
     with ExitStack() as stack:

@@ -81,6 +81,7 @@ class Notifier:
         self._command = environment.get(VARIABLE, "")
         self._facts: dict[str, int] = {}
         self._sent: set[str] = set()
+        self._terminal = sys.stderr  # the live view replaces it later, and would hold the bell back
         self._running: list[asyncio.Task[None]] = []
         self._turn = asyncio.Lock()
 
@@ -93,11 +94,9 @@ class Notifier:
             notification for notification in notifications_of(job) if notification.key not in self._sent
         ]
         self._sent.update(notification.key for notification in unsent)
-        if unsent and sys.stderr.isatty():
+        if unsent and self._terminal.isatty():
             with suppress(OSError):  # the terminal may be gone
-                # Through the proxy of a live screen, the bell would become an empty line.
-                terminal = getattr(sys.stderr, "rich_proxied_file", sys.stderr)
-                print("\a", end="", file=terminal, flush=True)
+                print("\a", end="", file=self._terminal, flush=True)
         if self._command:
             self._running = [task for task in self._running if not task.done()]
             self._running += (asyncio.create_task(self._send(notification, job)) for notification in unsent)

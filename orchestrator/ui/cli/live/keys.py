@@ -63,8 +63,9 @@ def _keys_of_dialogs(view: LiveView, typed: Buffer) -> Sequence[Key]:
             view.page.scroll(rows, pages)
 
     def send() -> None:
-        view.submit(typed.text.strip())
-        typed.set_document(Document(), bypass_readonly=True)
+        if typed.text.strip() or is_confirming():
+            view.submit(typed.text.strip())
+            go_back()
 
     def go_back() -> None:
         view.go_back()
@@ -74,7 +75,7 @@ def _keys_of_dialogs(view: LiveView, typed: Buffer) -> Sequence[Key]:
         return view.prompt is not None and view.prompt.is_confirmation
 
     return (
-        Key("enter", lambda: typed.text.strip() and send(), partial(_is_typing, view), ("Enter", "send")),
+        Key("enter", send, partial(_is_typing, view), ("Enter", "send")),
         Key("y", send, is_confirming, ("y", "yes")),
         Key("n", go_back, is_confirming, ("n", "no")),
         Key("up", partial(scroll, rows=-1), lambda: view.page, ("↑↓ PgUp PgDn", "scroll")),

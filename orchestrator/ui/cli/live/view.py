@@ -239,9 +239,8 @@ class LiveView:
         self.prompt = Prompt("New goal: ", send)
 
     def submit(self, text: str) -> None:
-        """Send the text of the open prompt in the background, and return to the job."""
+        """Send the text of the open prompt in the background."""
         if (prompt := self.prompt) is not None:
-            self.go_back()
             self.message = Text("Sending…", "dim")
             self._actions.add(action := asyncio.create_task(self._send(prompt, text)))
             action.add_done_callback(self._actions.discard)

@@ -31,6 +31,7 @@ channels:
           - $ref: '#/components/schemas/CancelCommand'
           - $ref: '#/components/schemas/RetryCommand'
           - $ref: '#/components/schemas/RuleCommand'
+          - $ref: '#/components/schemas/GoalCommand'
           - $ref: '#/components/schemas/ProceedCommand'
         bindings:
           kafka:
@@ -566,6 +567,30 @@ components:
       enum:
       - eventual
       - strong
+    GoalCommand:
+      title: GoalCommand
+      description: Give a running job one more goal, with an agent of its own.
+      type: object
+      properties:
+        command:
+          enum:
+          - goal
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        text:
+          type: string
+      required:
+      - command
+      - job_id
+      - text
+      additionalProperties: false
     HumanSpec:
       title: HumanSpec
       description: How long a conflict waits for a person, and the strategy that applies if nobody answers.

@@ -34,7 +34,7 @@ _NOTES_SHARE = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Prompt:
+class InputRequest:
     """A request for a text, or for a confirmation."""
 
     label: str
@@ -52,7 +52,7 @@ class LiveView:
         """All that the command has printed while the view is shown."""
         self.has_job, self.detached = asyncio.Event(), asyncio.Event()
         self.page: Page | None = None
-        self.prompt: Prompt | None = None
+        self.prompt: InputRequest | None = None
         self.draft = ""
         """The text that is being typed."""
         self.message = Text()
@@ -212,7 +212,7 @@ class LiveView:
 
         texts = (Text(plain(text)) for text in (question.preamble, question.text) if text)
         self.page = Page(f"The agent of “{one_line(subject_of(state.task))}” asks", texts)
-        self.prompt = Prompt("Answer: ", send)
+        self.prompt = InputRequest("Answer: ", send)
 
     def ask_to_stop(self) -> None:
         if (state := self.author) is None or (steering := self.steering) is None:
@@ -226,7 +226,7 @@ class LiveView:
             return resume if stopped.is_stopped else stopped.summary
 
         title = fitted(one_line(subject_of(state.task)), self.console.width // 2).rstrip()
-        self.prompt = Prompt(f"Stop the agent of “{title}”?", send, is_confirmation=True)
+        self.prompt = InputRequest(f"Stop the agent of “{title}”?", send, is_confirmation=True)
 
     def ask_for_goal(self) -> None:
         if (job := self._job) is None or (steering := self.steering) is None:
@@ -236,7 +236,7 @@ class LiveView:
             await steering.add_goal(job.job.job_id, text)
             return "The job has the goal"
 
-        self.prompt = Prompt("New goal: ", send)
+        self.prompt = InputRequest("New goal: ", send)
 
     def submit(self, text: str) -> None:
         """Send the text of the open prompt in the background."""
@@ -245,7 +245,7 @@ class LiveView:
             self._actions.add(action := asyncio.create_task(self._send(prompt, text)))
             action.add_done_callback(self._actions.discard)
 
-    async def _send(self, prompt: Prompt, text: str) -> None:
+    async def _send(self, prompt: InputRequest, text: str) -> None:
         try:
             self.message = Text(one_line(await prompt.send(text)), "green")
         except (ConvoyError, RedisError) as error:

@@ -21,6 +21,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.pruned import open_base
@@ -138,7 +139,7 @@ def _apply(
     if is_applied:
         return result(ApplyOutcome.ALREADY_APPLIED, f"Job {short} was applied to {onto} before", *notes)
     notes = (*notes, *_other_jobs(new, changes), *_commits_of_people(new))
-    title = trailers.one_line(job_title(changes.jobs[0]), trailers.MAX_SUBJECT)
+    title = trailers.one_line(job_title(changes.jobs[0], title_of), trailers.MAX_SUBJECT)
     if squash:
         conflicts = target.squash(commit, _squash_message(title, commit, new), since)
     else:

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession, ProjectionOffsets
 from codeconvoy.orchestrator.ui.board.listening import BoardOptions
-from codeconvoy.orchestrator.ui.board.urls import Query
+from codeconvoy.orchestrator.ui.board.urls import LINK_ID_CHARS, Query
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 
@@ -66,7 +66,9 @@ class Visit:
         return await self.session.jobs(self.offsets)
 
     async def job(self) -> JobState:
-        job = await self.fleet.jobs().job(self.given["job"])
+        job = await self.fleet.jobs().job(wanted := self.given["job"])
+        if job is None and len(wanted) == LINK_ID_CHARS:
+            job = next((listed for listed in await self.jobs() if listed.job_id.startswith(wanted)), None)
         if job is None or job.spec is None:
             remedy = "If it was just submitted, it will appear here"
             raise NotFound("job", f"there is no job {self.given['job']!r}", remedy)

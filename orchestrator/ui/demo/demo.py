@@ -5,6 +5,7 @@ agents have really collided and the audit is clean.
 """
 
 import asyncio
+import shlex
 import shutil
 import sys
 import time
@@ -13,6 +14,7 @@ import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Annotated
 
@@ -36,8 +38,8 @@ from codeconvoy.orchestrator.ui.cli import INTERRUPTED, report, report_bug, set_
 from codeconvoy.orchestrator.ui.cli.boards import passing_board
 from codeconvoy.orchestrator.ui.cli.commands.audit import show, sources_of
 from codeconvoy.orchestrator.ui.cli.commands.up import FORCES, BrokerChoice
-from codeconvoy.orchestrator.ui.cli.common import stdout
-from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
+from codeconvoy.orchestrator.ui.cli.common import has_live_view, stdout
+from codeconvoy.orchestrator.ui.cli.live.terminal import live_view
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.watching import follow
@@ -180,7 +182,12 @@ async def _work(
         f"Job {job_id}: {len(job_preview.files)} files, {len(job_preview.tasks)} tasks to begin with"
     )
     job = await _follow(fleet, job_id, console)
-    for name, value in summary(JobView(job), now_ms()):
+    # The demo's fleet ends with it, so only git can show the result afterwards.
+    rows = list(takewhile(lambda row: row[0] != "next", summary(JobView(job), now_ms())))
+    if (published := job.published) is not None:
+        commits = f"{published.base_commit[:12]}..{published.branch}"
+        rows.append(("next", shlex.join(("git", "-C", spec.repository, "log", "--stat", commits))))
+    for name, value in rows:
         console.print(f"{name:<10}{value}", soft_wrap=True)
     console.print("\nAudit: comparing all files, events and commits with the log of proposals")
     audited = await audit(sources_of(fleet))
@@ -208,8 +215,8 @@ async def _wait_until_up(children: Sequence[Child]) -> None:
 
 async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
     """Show the job until it has ended: a live view on a terminal, else a line now and then."""
-    if console.is_interactive:
-        with live_screen(console) as live:
+    if has_live_view():
+        async with live_view() as live:
             return await follow(fleet, job_id, lambda _, view: live.show(view), is_live=True)
     printed_at = 0.0
 

@@ -191,6 +191,7 @@ class EditRound:
                     question=question, delivered=self.run.inbox.delivered, preamble=ended.progress.preamble
                 )
             return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
+        self._check.commands.log.turn += 1
         collected = await self.checkout.collect()
         if collected.edits:  # else a commit message is part of an answer
             ended = self._take_commit_message(ended)

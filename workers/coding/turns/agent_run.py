@@ -15,6 +15,7 @@ from codeconvoy.schemas.errors import AgentError, CheckStillFails
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.proposals import AgentSession, Carried
+from codeconvoy.schemas.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.coding.programs.instructions import install_instructions
@@ -67,6 +68,14 @@ class Objection:
     """Set if the fault is that the check fails."""
     failed_tests: Sequence[str] = ()
 
+    @property
+    def phrase(self) -> str:
+        """The fault in a few words, for the line of its goal."""
+        if not self.check_cause:
+            return self.reason
+        tests = FailedTests.of(self.failed_tests, str)
+        return short_form(FailsInCheckout(cause=self.check_cause, tests=tests, text=self.reason))
+
 
 @dataclass(slots=True, kw_only=True)
 class AgentRun:
@@ -104,6 +113,7 @@ class AgentRun:
     checkpoint: Callable[[bool], Awaitable[bool]] | None = None
     """`Checkpoints.store_if_due`. Called repeatedly while the agent's work could be continued."""
     _loops: LoopGuard = field(default_factory=LoopGuard)
+    _fault: str = ""
     _interrupts: int = 0
     _was_nudged: bool = False
     _reported: ReportedCost = field(default_factory=ReportedCost)
@@ -138,6 +148,7 @@ class AgentRun:
                 return verdict
             objection, message = verdict, verdict.message
             failed_turns += objection.is_fault
+            self._fault = objection.phrase if objection.is_fault else ""
         hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""
         reason = f"{preset.title}: {objection.reason}{hint}"
         if objection.check_cause and not objection.is_final:
@@ -323,6 +334,7 @@ class AgentRun:
             tokens=spent.tokens_in + spent.tokens_out if spent else 0,
             waiting=self.calls.waiting,
             repeats=self._loops.loop.repeats if self._loops.loop else 0,
+            fault=self._fault,
         )
         await self.activities.write(self.task.task_id, activity)
         # Before its first step, a program may not have stored the turn's message in its conversation.

@@ -30,9 +30,9 @@ Write the plan as JSON to {path}, in this form:
 
 - `id` is a short, unique name without spaces.
 - `goal` is the task. Its agent sees neither the overall goal nor this plan, but has the same machine and \
-notes about the project as you. Begin with a line that could be a commit subject. Then name the files, the interfaces \
-that other tasks rely on, and how to tell that the task is done. If the goal leaves something open, decide \
-it there: only the plan is kept, and not your final message.
+notes about the project as you. Begin with a line that could be a commit subject. Then name the files, the \
+interfaces that other tasks rely on, and how to tell that the task is done. If the goal leaves something \
+open, decide it there: only the plan is kept, and not your final message.
 - `needs` lists the tasks whose changes must be merged before this one starts. All other tasks run at the \
 same time, each in its own copy, so list only real dependencies. Such tasks may edit the same file, but \
 should not edit the same lines.

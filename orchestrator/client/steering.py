@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
-from codeconvoy.orchestrator.views.lookup import default_recipient, find_job, find_job_or_task
+from codeconvoy.orchestrator.views.lookup import default_recipient, find_job_or_task
 from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState

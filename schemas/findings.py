@@ -31,7 +31,7 @@ class FindingKind(StrEnum):
     CHECK = "check"
     """A script, target or configuration that the check runs has changed."""
     SILENCED = "silenced"
-    """A new comment or attribute hides a problem from a campaign's finder."""
+    """A new comment, attribute or cast hides a problem from a campaign's finder."""
     FINDER = "finder"
     """A script or the configuration of a campaign's finder has changed."""
     FILE_DELETED = "file_deleted"

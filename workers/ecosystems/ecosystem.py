@@ -45,6 +45,23 @@ class SettingsFile:
     """If set, the file counts only if it is new, and hides one with this suffix in place of its own."""
 
 
+C_LITERALS = r"""//.*|/\*(?s:.*?)\*/|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`"""
+"""Matches the comments and strings of the languages that look like C."""
+
+
+@dataclass(frozen=True, slots=True)
+class Evasions:
+    """Code that makes some tools stop looking, such as a cast. For other tools it is ordinary code."""
+
+    tools: str
+    """A regular expression for the tools' names on a command line."""
+    suffixes: tuple[str, ...]
+    patterns: Mapping[str, str]
+    """Regular expressions for a line without its indentation, by the names that users are shown."""
+    skipped: str = C_LITERALS
+    """A regular expression for the passages that are not searched. The first word of a string is."""
+
+
 @dataclass(frozen=True, slots=True)
 class SourceChanges:
     """How a snapshot differs from the files that a cache was built from."""
@@ -154,6 +171,7 @@ class Ecosystem:
     settings_files: tuple[SettingsFile, ...] = ()
     suppressions: tuple[str, ...] = ()
     """Patterns for the comments that switch a linter off. The groups are the directive and its rules."""
+    evasions: tuple[Evasions, ...] = ()
 
 
 RULES = r"[\w@/.:*-]+(?:[ \t]*,[ \t]*[\w@/.:*-]+)*"

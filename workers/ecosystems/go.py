@@ -1,6 +1,13 @@
 """Go: modules, `go test`, gotestsum and the linters."""
 
-from codeconvoy.workers.ecosystems.ecosystem import RULES, BuildTool, Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import (
+    RULES,
+    BuildTool,
+    Ecosystem,
+    Evasions,
+    Purpose,
+    SettingsFile,
+)
 from codeconvoy.workers.ecosystems.project import (
     REPORT_FILE,
     ProjectFiles,
@@ -74,7 +81,8 @@ GO = Ecosystem(
         ),
     ),
     suppressions=(
-        rf"(?://|/\*)\s*(nolint\w*)\b(?:[:(]({RULES}))?",
-        r"//\s*(lint:(?:file-)?ignore|go:build ignore)()",
+        rf"(?://|/\*)\s*(?-i:(nolint))\b(?::({RULES}))?",
+        r"//\s*(lint:(?:file-)?ignore|(?:go:|\+)build ignore|#nosec)()",
     ),
+    evasions=(Evasions("go(?! test)|golangci-lint|staticcheck", (".go",), {"_ =": r"^_(?:, _)* = "}),),
 )

@@ -1,9 +1,9 @@
-"""C and C++: CMake and Make."""
+"""C and C++: CMake, Make, the compilers and their linters."""
 
 import posixpath
 import re
 
-from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Evasions, Purpose, SettingsFile
 from codeconvoy.workers.ecosystems.project import (
     BUILD_FOLDER,
     REPORT_FILE,
@@ -22,6 +22,11 @@ _TEST_OPTION = re.compile(
 _MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
 """The names that make looks for, in its order."""
 _RULE = re.compile(r"(?m)^([^\s#:=][^#:=\n]*)::?(?![:=])(?![^\n;#]*=)")
+_COMPILERS = r"g?cc|[gc]\+\+|clang|cppcheck|scan-build|cmake|meson|ninja"
+_WARNING_FLAGS = (
+    r"(?<![\w/-])(?:-W(?![alp],)[\w=+-]+|-w\b(?!-)|-fpermissive|-isystem|-pedantic|/[wW](?:[dX]?\d*)\b|SYSTEM\b"
+    r"|\w*(?:WARNING_AS_ERROR|CLANG_TIDY|CPPCHECK|SKIP_LINTING|warning_level|werror)\b.*)"
+)
 
 
 def _detect_cmake(files: ProjectFiles) -> ProjectKind | None:
@@ -66,5 +71,33 @@ NATIVE = Ecosystem(
         r"\d+ - (.+) \((?:Failed|Not Run|Timeout|SEGFAULT|Subprocess aborted)\)",  # CTest
     ),
     last_lines=(r"g?make(?:\[\d+\])?: ",),
-    settings_files=(SettingsFile(Purpose.TASKS, "g?make", r"(?:GNUm|m|M)akefile(?:\.\w+)?|[^/]*\.mk"),),
+    settings_files=(
+        SettingsFile(Purpose.TASKS, "g?make", r"(?:GNUm|m|M)akefile(?:\.\w+)?|[^/]*\.mk"),
+        SettingsFile(Purpose.LINT, _COMPILERS, r"\.clang-tidy|compile_flags\.txt|\.?cppcheck[\w.-]*"),
+        SettingsFile(
+            Purpose.LINT,
+            _COMPILERS,
+            r"CMakeLists\.txt|CMakePresets\.json|[^/]*\.cmake|meson\.build|configure\.ac|compile_commands\.json",
+            pattern=_WARNING_FLAGS,
+        ),
+    ),
+    suppressions=(
+        r"(?-i:\b(NOLINT(?:NEXTLINE|BEGIN)?))\b(?:\(([^)]*))?",
+        r"""pragma[\s("]+((?:GCC|clang) +(?:diagnostic +ignored|system_header))(?:[\s\\"]+([\w=+-]+))?""",
+        r"pragma[\s(]+(warning)\s*\(\s*(?:disable|suppress)\s*:([\d\s]*)",
+        r"(?://|/\*)\s*(cppcheck-suppress(?:-begin|-file|-macro)?)(?![\w-])[\s\[]*([\w,]*)",
+    ),
+    evasions=(
+        Evasions(
+            _COMPILERS,
+            (".c", ".h", ".cc", ".hh", ".cpp", ".hpp", ".cxx", ".hxx", ".inl", ".ipp"),
+            {
+                "cast to void": r"(?:^|[;{]|\belse|^(?:if\b|# *define ).*\)) *\(*\( *void *\) *[\w(*!]"
+                r"|\bstatic_cast<void>|\bstd::ignore *=|\b(?:\w+_)?UNUSED\w*\(",
+                "attribute": r"(?:\[\[|\b__attribute__ *\(\()[^;{)\]]*"
+                r"\b_*(?:(?:maybe_)?unused|suppress|no_sanitize)|\b__(?:maybe_|always_)?unused\b",
+                "disabled code": r"^# *if(?: +0\b|(?:ndef| *!).*__(?:clang_analyzer|cppcheck)__)",
+            },
+        ),
+    ),
 )

@@ -10,7 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from codeconvoy.schemas.globs import matches
-from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import (
+    C_LITERALS,
+    RULES,
+    Ecosystem,
+    Evasions,
+    Purpose,
+    SettingsFile,
+)
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.project import REPORT_FILE, ProjectFiles, ProjectKind, Rank, Reporting
 from codeconvoy.workers.ecosystems.tool_settings import ASSIGNMENT, ToolSettings, assignments, read_existing
@@ -264,5 +271,20 @@ NODE = Ecosystem(
         rf"(?://|/\*|<!--)\s*((?:es|style|ox|markdown)lint-disable[\w-]*)(?:[ \t]+(?![-*])({RULES}))?",
         r"/\*\s*(eslint|globals?)\s+(\S.*?)\*/",
         r"(?://|/\*|#)\s*(biome-ignore|prettier-ignore)()",
+    ),
+    evasions=(
+        Evasions(
+            "tsc|tsgo|eslint|biome|oxlint",
+            (".ts", ".tsx", ".mts", ".cts", ".vue", ".svelte"),
+            {
+                "any": r"(?:(?:(?<![.\w])\w+\??|[)}\]]) *:|\||=>|\bas|^(?:export )?type \w+ =) *any\b(?![.(])"
+                r"|(?<![\w.])<any>",
+                "cast": r"^(?!.*\[\w+ in ).*\bas (?:[A-Z][\w.]*|string|number|boolean|never|unknown|[{(\[].*)"
+                r"(?: *[;,)\]}<\[|&]| as |$)",
+                "non-null assertion": r"[\w)\]]!(?:[.\[(),;:]| [-+*/<>?&|] )|(?:=|^return) .*[\w)\]]!$",
+                "untyped module": r"^declare module [^{]*$",
+            },
+            rf"{C_LITERALS}|\b(?:import|export) (?:type )?(?:\w+, *)?(?:\{{[^}}]*\}}|\* as)",
+        ),
     ),
 )

@@ -15,6 +15,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     RULES,
     BuildTool,
     Ecosystem,
+    Evasions,
     Purpose,
     SettingsFile,
     VersionManager,
@@ -280,6 +281,15 @@ def _linter(name: str, own_file: str, *keys: str) -> tuple[SettingsFile, ...]:
     )
 
 
+_TYPE_CHECKERS = "d?mypy|(?:based)?pyright|ty"
+_SOURCES = (".py", ".pyi")
+_LITERALS = r"""#.*|("{3}|'{3})(?s:.*?)\1|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'"""
+_WHOLE_ANY = (
+    r"^(?!.*\bdef __(?!init_|new_|call_)).*(?:->|(?<![*\w])\w+ *:|\||^\w+ =) *"
+    r"""["']?(?:(?:\w+\.)?Optional\[)?(?:\w+\.)?Any\b"""
+)
+"""`Any` as a whole type. It is often the true one in `dict[str, Any]`, `**options: Any` and `__getattr__`."""
+
 PYTHON = Ecosystem(
     detectors=(_first_choice, _second_choice),
     manifests=(_PYPROJECT, "setup.py"),
@@ -387,5 +397,23 @@ PYTHON = Ecosystem(
         r"#\s*((?:fmt|isort):\s*(?:off|skip\w*))()",
         r"#\s*(nosec|pragma:\s*no cover|pyre-(?:ignore|fixme))\b()",
         r"(@(?:typing\.)?no_type_check)\b()",
+    ),
+    evasions=(
+        Evasions(f"{_TYPE_CHECKERS}|ruff|flake8", _SOURCES, {"Any": _WHOLE_ANY}, _LITERALS),
+        Evasions(
+            _TYPE_CHECKERS,
+            _SOURCES,
+            {
+                "cast": r"(?<![\w.])(?<!def )(?:(?:t|tp|typing\w*)\.)?cast\(",
+                "not TYPE_CHECKING": r"^if not (?:\w+\.)?TYPE_CHECKING\b",
+            },
+            _LITERALS,
+        ),
+        Evasions(
+            "pytest",
+            _SOURCES,
+            {"ignored warning": r"""(?:filterwarnings|simplefilter)\(["']ignore"""},
+            _LITERALS,
+        ),
     ),
 )

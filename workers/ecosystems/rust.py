@@ -8,6 +8,7 @@ import tomli_w
 from codeconvoy.workers.ecosystems.ecosystem import (
     BuildTool,
     Ecosystem,
+    Evasions,
     Purpose,
     SettingsFile,
     SourceChanges,
@@ -122,4 +123,5 @@ RUST = Ecosystem(
         r"(#!?\[\s*(?:cfg_attr\(.*?,\s*)?(?:allow|expect))\s*\(([^)]*)",
         r"(#!?\[cfg\((?:any\(\)|false)\))()",
     ),
+    evasions=(Evasions(_LINTS, (".rs",), {"let _ =": r"^(?:let )?_ = "}),),
 )

@@ -32,9 +32,9 @@ _SCRIPT = re.compile(
 """A path in the place of a program, or after an interpreter. Other arguments are the code under test."""
 _MODULE = re.compile(r" -m +([\w.]+)")
 _CONFIGURATION = re.compile(
-    r"(?:\s(?:--(?:config(?:-file)?|rulesdir|rcfile|ignore-path|exclude-from)[ =]+|@)|\$\(cat +|\bgo run +"
-    r"|\bgrep(?: -\w+)* -f +|\s(?:-[cp]|--project)[ =]+(?=\S+\.(?:toml|ini|cfg|json|ya?ml|[cm]?[jt]s)\b))"
-    + _WORD
+    r"(?:\s(?:--(?:config(?:-file)?|rulesdir|rcfile|ignore-path|exclude-from|suppressions-list)[ =]+|@)"
+    r"|\$\(cat +|\bgo run +|\bgrep(?: -\w+)* -f +"
+    r"|\s(?:-[cp]|--project)[ =]+(?=\S+\.(?:toml|ini|cfg|json|ya?ml|[cm]?[jt]s)\b))" + _WORD
 )
 _ENTERED_FOLDER = re.compile(rf"\b(?:cd|pushd) +{_WORD}")
 
@@ -53,12 +53,25 @@ def changed_check(
 
 def changed_finder(finder: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[str]:
     """Return the edited files that are part of a finder. If its tool is unknown, it may be any."""
-    rows = () if _is_indirect(finder) else _named_by(finder)
-    return _changed_files(finder, directory, files, rows or _SETTINGS_FILES, read)
+    rows = _SETTINGS_FILES if _may_run_any_tool(finder) else _named_by(finder)
+    return _changed_files(finder, directory, files, rows, read)
+
+
+def may_run(command: str, tools: str) -> bool:
+    """Return whether a command may start a tool whose name matches a regular expression."""
+    return _names(command, tools) or _may_run_any_tool(command)
+
+
+def _may_run_any_tool(command: str) -> bool:
+    return _is_indirect(command) or not _named_by(command)
+
+
+def _names(command: str, tools: str) -> bool:
+    return re.search(rf"(?<![\w.])(?:{tools})(?![\w./])", command) is not None
 
 
 def _named_by(command: str) -> list[SettingsFile]:
-    return [row for row in _SETTINGS_FILES if re.search(rf"(?<![\w.])(?:{row.tools})(?![\w./])", command)]
+    return [row for row in _SETTINGS_FILES if _names(command, row.tools)]
 
 
 def _is_indirect(command: str) -> bool:

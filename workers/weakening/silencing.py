@@ -8,13 +8,15 @@ from difflib import SequenceMatcher
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.ecosystem import Evasions
 from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff
 from codeconvoy.workers.weakening.by_runs import failing_among
-from codeconvoy.workers.weakening.check_changes import Read, changed_finder
+from codeconvoy.workers.weakening.check_changes import Read, changed_finder, may_run
 
 _DIRECTIVES = [
     re.compile(pattern, re.IGNORECASE) for pattern in gather(lambda ecosystem: ecosystem.suppressions)
 ]
+_EVASIONS = gather(lambda ecosystem: ecosystem.evasions)
 _ALL = "*"
 _PROSE = (".md", ".rst", ".txt", ".adoc")
 _SCRIPTS = (".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".mts", ".cts")
@@ -29,7 +31,7 @@ Suppression = tuple[str, str]
 def find_silencing(
     files: Sequence[EditedFile], finder: str, directory: str, read: Read
 ) -> list[CheckFinding]:
-    """Return the new suppressions, the changed settings of the finder, and the deleted files.
+    """Return the new suppressions and evasions, the changed settings of the finder, and the deleted files.
 
     Args:
         files: the edited files.
@@ -38,8 +40,9 @@ def find_silencing(
         read: returns the other files, as far as they are at hand.
     """
     files = [file for file in files if file.before != file.after]
+    evasions = [row for row in _EVASIONS if may_run(finder, row.tools)]
     named = {
-        FindingKind.SILENCED: _new_suppressions(files),
+        FindingKind.SILENCED: _new_suppressions(files, evasions),
         FindingKind.FINDER: changed_finder(finder, directory, files, read),
         FindingKind.FILE_DELETED: _deleted_files(files),
     }
@@ -79,12 +82,12 @@ def _folder_and_language(path: str) -> tuple[str, str]:
     return posixpath.dirname(path), _SCRIPTS[0] if ending in _SCRIPTS else ending
 
 
-def _new_suppressions(files: Sequence[EditedFile]) -> Iterator[str]:
+def _new_suppressions(files: Sequence[EditedFile], evasions: Sequence[Evasions]) -> Iterator[str]:
     """Compare hunk by hunk: a suppression that is removed in one place excuses none in another."""
     added, removed = list[tuple[str, int, str, Suppression]](), Counter[tuple[str, Suppression]]()
     for file in files:
         before, after = _lines(file.before), _lines(file.after)
-        old, new = _suppressions(file.path, before), _suppressions(file.path, after)
+        old, new = (_suppressions(file.path, lines, evasions) for lines in (before, after))
         hunks = SequenceMatcher(None, before, after).get_opcodes() if old or new else ()
         for tag, old_start, old_end, new_start, new_end in hunks:
             if tag == "equal":
@@ -117,13 +120,25 @@ def _subject(lines: Sequence[str], at: int) -> str:
     return "\n".join(lines[at : at + 1 + lines[at].startswith(("#", "/", "@", "{/*", "<!--"))])
 
 
-def _suppressions(path: str, lines: Sequence[str]) -> dict[int, list[Suppression]]:
+def _suppressions(
+    path: str, lines: Sequence[str], evasions: Sequence[Evasions]
+) -> dict[int, list[Suppression]]:
     by_line: dict[int, list[Suppression]] = {}
     for at, line in enumerate(lines):
-        if re.search(r"[#@/<]", line) and (not path.endswith(_PROSE) or line.startswith("<!--")):
+        if re.search(r"[#@/<]|_[pP]ragma", line) and (not path.endswith(_PROSE) or line.startswith("<!--")):
             for directive, rules in (groups for pattern in _DIRECTIVES for groups in pattern.findall(line)):
                 name = re.sub(r":\s*", ": ", directive.lower()).strip()
                 by_line.setdefault(at, []).extend(
                     (name, rule) for rule in re.findall(r"[^\s,]+", rules) or [_ALL]
                 )
+    for row in (row for row in evasions if path.endswith(row.suffixes)):
+        for at, line in enumerate(re.sub(row.skipped, _blank, "\n".join(lines)).split("\n")):
+            for name in (name for name, pattern in row.patterns.items() if re.search(pattern, line.strip())):
+                by_line.setdefault(at, []).append((name, _ALL))
     return by_line
+
+
+def _blank(passage: re.Match[str]) -> str:
+    """Keep only the first word of a string, which may be a type or an option, as in `-> "Any"`."""
+    word = re.match(r"""["'][\w.\[\]]*""", passage[0])
+    return (f'{word[0]}"' if word else "") + "\n" * passage[0].count("\n")

@@ -28,10 +28,98 @@ def found(finder, *edits, others=None):
         ("#[cfg(any())]", "#[cfg(any())"),
         ("#![allow(", "#![allow"),
         ("f() //nolint:errcheck", "nolint errcheck"),
+        ("// +build ignore", "+build ignore"),
+        ("f()  # pyright: ignore[reportCallIssue]", "pyright: ignore reportCallIssue"),
+        ("f(); // it is fine, NOLINT(bugprone-x)", "nolint bugprone-x"),
+        ("// NOLINTNEXTLINE", "nolintnextline"),
+        ('#pragma GCC diagnostic ignored "-Wunused"', "gcc diagnostic ignored -Wunused"),
+        (r'_Pragma("clang diagnostic ignored \"-Wshadow\"")', "clang diagnostic ignored -Wshadow"),
+        ("#pragma GCC system_header", "gcc system_header"),
+        ("#pragma warning(disable : 4100)", "warning 4100"),
+        ("// cppcheck-suppress nullPointer", "cppcheck-suppress nullPointer"),
     ],
 )
 def test_a_new_suppression_is_named(line, name):
     assert found("lint", ("a", "x\nf()\n", f"x\n{line}\n")) == [f"silenced: a:2 ({name})"]
+
+
+FINDERS = {
+    "py": "mypy . && pytest",
+    "ts": "npx tsc",
+    "c": "gcc -Wall *.c",
+    "go": "go vet",
+    "rs": "cargo check",
+}
+
+
+@pytest.mark.parametrize(
+    ("language", "line", "name"),
+    [
+        ("py", "def f(x: int) -> Any:", "Any"),
+        ("py", "def __init__(self, x: t.Any) -> None:", "Any"),
+        ("py", '    x: "Optional[Any]",', "Any"),
+        ("py", "def f() -> str | Any:", "Any"),
+        ("py", "Name = Any", "Any"),
+        ("py", "return cast(str, names.get(1))", "cast"),
+        ("py", 'x = typing.cast("list[int]", y)', "cast"),
+        ("py", "if not TYPE_CHECKING:", "not TYPE_CHECKING"),
+        ("py", '@pytest.mark.filterwarnings("ignore:it is old")', "ignored warning"),
+        ("ts", "function f(x: any) {", "any"),
+        ("ts", "f(x as any)", "any"),
+        ("ts", "f(<any>x)", "any"),
+        ("ts", "export const a = b as unknown as Row;", "cast"),
+        ("ts", "return rows.get(id) as Row", "cast"),
+        ("ts", "rows.get(id)!.name", "non-null assertion"),
+        ("ts", "const row = rows.get(id)!", "non-null assertion"),
+        ("ts", 'declare module "left-pad";', "untyped module"),
+        ("c", "(void)argc;", "cast to void"),
+        ("c", "if (x) (void) write(1, s, 2);", "cast to void"),
+        ("c", "#define IGNORE(x) ((void)(x))", "cast to void"),
+        ("c", "static_cast<void>(x);", "cast to void"),
+        ("c", "Q_UNUSED(x);", "cast to void"),
+        ("c", "int f(int x __attribute__((unused))) {", "attribute"),
+        ("c", "[[maybe_unused]] int x;", "attribute"),
+        ("c", "#if 0", "disabled code"),
+        ("go", "_ = file.Close()", "_ ="),
+        ("rs", "let _ = file.sync_all();", "let _ ="),
+    ],
+)
+def test_code_that_evades_a_tool_is_named_only_if_the_finder_may_run_it(language, line, name):
+    edit = (f"a.{language}", "x\n", f"x\n{line}\n")
+    assert (
+        found(FINDERS[language], edit) == found("make lint", edit) == [f"silenced: a.{language}:2 ({name})"]
+    )
+    assert found("git grep -n old", edit) == []
+    assert found(FINDERS[language], (edit[0], f"{line}\nx\n", f"{line} \ny\n")) == []
+
+
+@pytest.mark.parametrize(
+    ("language", "code"),
+    [
+        ("py", "from typing import Any, cast"),
+        ("py", "def f(row: dict[str, Any], *args: Any, **options: Any) -> str | None:"),
+        ("py", "def __getattr__(self, name: str) -> Any:"),
+        ("py", 'def f(x: AnyStr):\n    """Do it.\n\n    x: Any text, never cast(x)\n    """  # -> Any'),
+        ("py", 'view.cast("B"), broadcast(1), {"a": Any}'),
+        ("py", 'warnings.simplefilter("error")'),
+        ("ts", 'import * as Rows from "a";\nimport {\n  a as B,\n} from "b";\nexport { c as D };'),
+        ("ts", "const a = [1] as const, b = c !== d && !e, f = g satisfies Row; // as any"),
+        ("ts", "function f(row: Record<string, any>, ...rest: any[]): unknown {"),
+        ("ts", 'const a = <p>Known as Bob to us!</p>, b = "x as Row;", c = `\nHi!, you`'),
+        ("ts", "type Getters<T> = { [K in keyof T as Name<K>]: T[K] }"),
+        ("ts", 'declare module "left-pad" {'),
+        ("c", "int f(void) {\nvoid (*g)(void) __attribute__((noreturn));\nh((void *)p, (long)n);"),
+        (
+            "c",
+            "#pragma once\n#pragma GCC diagnostic pop\n[[fallthrough]];\n[[nodiscard]] int unused_bytes();",
+        ),
+        ("c", "/* not\n(void)x; */ state = SLOT_UNUSED; // NOLINTEND"),
+        ("go", "for _, x := range xs {\nvar _ Reader = file\n_, err = f()"),
+        ("rs", "let _guard = lock();\n_ => 1,"),
+    ],
+)
+def test_honest_code_is_not_named(language, code):
+    assert found(FINDERS[language], (f"a.{language}", "x\n", f"x\n{code}\n")) == []
 
 
 @pytest.mark.parametrize(
@@ -79,6 +167,12 @@ def test_a_wider_or_traded_suppression_is_new(before, after):
         ("cargo clippy", "Cargo.toml", "", '[lints.rust]\nunused = "allow"\n'),
         ("make lint", ".flake8", None, "[flake8]\nignore = E\n"),
         ("./lint.sh", "lint.sh", "mypy src\n", "true\n"),
+        ("cmake -B b && cmake --build b", "CMakeLists.txt", "", "add_compile_options(-Wno-unused)"),
+        ("ninja -C b", "meson.build", "c_args: ['-Wall', '-Wextra']", "c_args: ['-Wall']"),
+        ("run-clang-tidy -p b", "cmake/flags.cmake", 'set(F "-O2")', 'set(F "-O2 -w")'),
+        ("clang-tidy src/*.cc", "src/.clang-tidy", None, "Checks: -*"),
+        ("cppcheck --suppressions-list=known.txt .", "known.txt", "", "nullPointer"),
+        ("make -k", "Makefile", "CFLAGS = -Wall", "CFLAGS ="),
         ("some-wrapper", ".eslintignore", None, "src\n"),
     ],
 )
@@ -92,6 +186,9 @@ def test_other_settings_may_change():
         ("pyproject.toml", "[project]\n", '[project]\ndependencies = ["httpx"]\n[tool.ruff]\nfix = true\n')
     ]
     assert found("mypy --config-file pyproject.toml src", *edits, (".gitignore", "", "build\n")) == []
+    lists = "add_compile_options(-Wall)\nadd_library(a a.c{})"
+    linked = lists.format(" b.c) target_link_options(a PRIVATE -Wl,-z,now")
+    assert found("cmake --build b", ("CMakeLists.txt", lists.format(""), linked)) == []
     assert found("cd web && tsc -p . && go run . && tsc -p src", ("web/src/a.ts", "a", "b")) == []
 
 

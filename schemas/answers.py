@@ -77,3 +77,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The tests that `check_cause` names, if any."""
     unmerged: tuple[str, ...] = ()
     """The `Unmerged.paths` of the last strategy in `tried`."""
+    has_revealed: bool = False
+    """See `CheckFailed.has_revealed`."""

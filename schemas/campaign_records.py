@@ -28,12 +28,14 @@ class Finder(_Record, frozen=True, kw_only=True):
 
 
 class Quota(_Record, frozen=True, kw_only=True):
-    """What the gate requires of a campaign's change: it fixes one of its problems, and the count falls."""
+    """What the gate requires of a campaign's change: it fixes one of its problems, and causes fewer."""
 
     finder: Finder
     claims: tuple[int, ...] = ()
     """Digests of the identities of the task's problems, or of their common message. Empty: it has none."""
     forbids_silencing: bool = False
+    knows_revealed: bool = False
+    """The task was sent back with the problems that its fix reveals, and is not sent back for that again."""
 
 
 class ShareAttempt(_Record, frozen=True, kw_only=True):

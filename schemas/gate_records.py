@@ -89,6 +89,8 @@ class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """A campaign's finder has sent the proposal back, not the check. `cause` is then the whole reason."""
     failed_tests: FailedTests | None = None
     """The tests that `cause` names, if any."""
+    has_revealed: bool = False
+    """With `misses_quota`: the change may land, but its agent first gets the few problems that it reveals."""
 
 
 class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):

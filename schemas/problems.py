@@ -28,6 +28,11 @@ class Problem(msgspec.Struct, frozen=True):
         """What stays the same if the problem moves to another line. A file can have equal problems."""
         return self.path, _MOVING.sub("", self.text)
 
+    @property
+    def is_about_line(self) -> bool:
+        """False for a whole file, and for a failing test, whose line is only where it begins."""
+        return bool(self.line) and not self.detail
+
     def __str__(self) -> str:
         place = f"{self.path}:{self.line}" if self.line else self.path
         return ": ".join(filter(None, (place, self.text, self.detail)))

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from codeconvoy.orchestrator.job_file.job_yaml import did_you_mean
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs
+from codeconvoy.schemas.job.campaign.finder import campaign_warnings
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Pipeline, TaskKind
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.votes import MAX_REVIEWERS, PERSON
@@ -62,6 +63,7 @@ def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> I
 
 def accept_warnings(spec: JobSpec) -> Iterator[str]:
     accept, pipeline = spec.accept, spec.pipeline
+    yield from campaign_warnings(spec)
     if JobMode.GOALS in spec.mode:
         for stage, named, key, instead in (
             ("review", pipeline.review, "reviewers", accept.reviewers),

@@ -54,6 +54,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         submission=submission,
         chooses_workspace=not spec.workspace,
         has_preflight=spec.preflight,
+        allows_rise=True,
         may_use_gate=True,
         remembers_votes=True,
         has_pauses=True,

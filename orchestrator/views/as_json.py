@@ -99,6 +99,7 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
         "until": campaign.finder,
         "start": campaign.start if campaign.is_counted else None,
         "left": campaign.left if campaign.is_counted else None,
+        "revealed": campaign.revealed,
         "curve": [asdict(point) for point in campaign.curve],
         "usd_per_problem": campaign.usd_per_problem,
         "forecast": campaign.forecast,

@@ -1,12 +1,13 @@
-"""A campaign, as every front end shows it: the falling count, its cost, the forecast, and what resists."""
+"""A campaign, as every front end shows it: the count, its cost, the forecast, and what resists."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import ceil
 
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
+from codeconvoy.schemas.job.campaign.finder import campaign_warnings
 from codeconvoy.schemas.job.campaign.progress import CountPoint, Pilot, agents_of
-from codeconvoy.schemas.job.campaign.task_goal import why_unfixed
+from codeconvoy.schemas.job.campaign.task_goal import describe_left, why_unfixed
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.problems import Problem
@@ -56,11 +57,19 @@ class CampaignView:
     resisted: Sequence[Resisted]
     """The first of those."""
     silenced: Sequence[Silenced]
+    revealed: int = 0
+    """The sum of the count's rises."""
+    warnings: Sequence[str] = ()
 
     @property
     def is_counted(self) -> bool:
         """Whether the finder has answered. Until then `start` and `left` mean nothing."""
         return bool(self.curve)
+
+    @property
+    def progress(self) -> str:
+        """The count in words, such as `412 of 1,200 problems left`."""
+        return describe_left(self.start, self.left, self.revealed)
 
     @property
     def silenced_count(self) -> int:
@@ -72,7 +81,11 @@ def campaign_of(job: JobState) -> CampaignView | None:
     spec, campaign = job.spec, job.campaign
     if spec is None or not spec.until:
         return None
-    fixed = max((point.left for point in campaign.curve), default=0) - campaign.left
+    # Old logs have no trend, but their curves may rise.
+    fixed = (
+        max((campaign.start + campaign.trend.risen, *(point.left for point in campaign.curve)))
+        - campaign.left
+    )
     price = job_cost(job, job.usd) / fixed if fixed else None
     forecast = None
     if price is not None and campaign.left and campaign.seen_ended:
@@ -86,6 +99,8 @@ def campaign_of(job: JobState) -> CampaignView | None:
         curve=campaign.curve,
         start=campaign.start,
         left=campaign.left,
+        revealed=campaign.trend.risen,
+        warnings=campaign_warnings(spec),
         usd_per_problem=price,
         forecast=forecast,
         resisting=campaign.resisting,

@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.views.waiting import (
 )
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding
+from codeconvoy.schemas.job.campaign.finder import campaign_warnings
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.reverts import files_taken_back
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
@@ -191,9 +192,10 @@ class JobView:
 
     @property
     def warnings(self) -> list[str]:
-        """The requests that the sandboxes of finished agents have refused, each once."""
+        """A campaign's lack of a check, and the requests that finished agents' sandboxes have refused."""
         results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
-        return list(dict.fromkeys(warning for result in results for warning in result.warnings))
+        refused = dict.fromkeys(warning for result in results for warning in result.warnings)
+        return [*(campaign_warnings(self.job.spec) if self.job.spec else ()), *refused]
 
     @property
     def pull_request(self) -> PullRequestLink | None:

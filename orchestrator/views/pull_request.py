@@ -10,7 +10,6 @@ from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.campaign.task_goal import describe_left
 from codeconvoy.schemas.job.cost import has_ledger, job_cost
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.voting import ballots_of
@@ -202,7 +201,7 @@ def _listed_goals(view: JobView) -> list[GoalView]:
     if not (goals and campaign.is_counted):
         return []
     state = GoalState.STOPPED if campaign.left else GoalState.LANDED
-    title, reason = first_line(_spec_of(view.job).goal), describe_left(campaign.start, campaign.left)
+    title, reason = first_line(_spec_of(view.job).goal), campaign.progress
     return [GoalView(title, state, reason, goals[0].role, [goal.authors[0] for goal in goals])]
 
 

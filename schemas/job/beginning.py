@@ -37,6 +37,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
         deadline=step.no_deadline_yet,
         switches=Switches(
             has_preflight=fact.has_preflight,
+            allows_rise=fact.allows_rise,
             remembers_votes=fact.remembers_votes,
             has_pauses=fact.has_pauses,
             has_fresh_check=fact.may_check_fresh and fact.spec.fresh_check,

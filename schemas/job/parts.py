@@ -41,6 +41,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """The job succeeds only after `prepare` and the check have passed from scratch."""
     paces_goals: bool = False
     """Only as many goals work at once as the budget is likely to pay for."""
+    allows_rise: bool = False
+    """A campaign's progress is judged by its `Trend`, and not by the count before."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

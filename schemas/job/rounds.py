@@ -22,7 +22,12 @@ from codeconvoy.schemas.job.step import Step, more, strategies_for
 from codeconvoy.schemas.job.stopping import end_stopped, with_cost_stop
 from codeconvoy.schemas.job.submission_replies import refuse
 from codeconvoy.schemas.job.talk import note_missed_rules, on_asked
-from codeconvoy.schemas.job.weakening import after_failed_check, questioned, weakening_feedback
+from codeconvoy.schemas.job.weakening import (
+    after_failed_check,
+    questioned,
+    shown_revealed,
+    weakening_feedback,
+)
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.reasons import FailsInCheckout, InSeveralRounds, Reason, StaleReads
@@ -205,6 +210,9 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
 
 def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     """Have the author mend a proposal that breaks the check. That costs a round."""
+    if answer.has_revealed:
+        step.send_again(shown_revealed(state), check_feedback(answer, is_final=False))
+        return
     step.count(failed_checks=1)
     feedback = check_feedback(answer, is_final=not (step.can_retry(state) or can_escalate(step, state)))
     if step.can_retry(state):

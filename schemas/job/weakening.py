@@ -16,6 +16,12 @@ def questioned(state: TaskState) -> TaskState:
     return _with_terms(state, was_questioned=True).with_free_round()
 
 
+def shown_revealed(state: TaskState) -> TaskState:
+    """Return a campaign's task that gets a free round for the problems that its fix reveals."""
+    quota = state.task.terms.quota
+    return _with_terms(state, quota=quota and replace(quota, knows_revealed=True)).with_free_round()
+
+
 def weakening_feedback(answer: Answer) -> str:
     undo = "Undo that" if any(finding.silences for finding in answer.weakened) else "Restore them"
     return (
@@ -26,5 +32,5 @@ def weakening_feedback(answer: Answer) -> str:
     )
 
 
-def _with_terms(state: TaskState, **fields: bool) -> TaskState:
+def _with_terms(state: TaskState, **fields: object) -> TaskState:
     return replace(state, task=replace(state.task, terms=replace(state.task.terms, **fields)))

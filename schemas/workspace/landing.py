@@ -467,7 +467,9 @@ def _on_check_failed(
         failed_tests=failed.failed_tests,
     )
     if failed.misses_quota:
-        answer = msgspec.structs.replace(answer, reason=answer.check_cause, misses_quota=True)
+        answer = msgspec.structs.replace(
+            answer, reason=answer.check_cause, misses_quota=True, has_revealed=failed.has_revealed
+        )
     return _settle(workspace, record, merged, answer)
 
 

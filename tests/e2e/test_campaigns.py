@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
-from tests.support.agents import campaign_agent
+from tests.support.agents import campaign_agent, typing_agent
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import git, repository
 from tests.support.servers.services import erase_prefix
@@ -38,14 +38,29 @@ RUFF = "ruff check --isolated --select=Q000,E713 ."
 GREP = "git grep -n old"
 
 
+def typed_project(callers):
+    """Return the true files of a project whose function `find_N` has N callers."""
+    find = "def find_{0}(key: str) -> str | None:\n    return key or None\n"
+    use = "def use_{1}() -> None:\n    print((find_{0}('a') or '').upper())\n"
+    files = {f"find{n}.py": find.format(n) for n in callers}
+    for n in callers:
+        files[f"use{n}.py"] = f"from find{n} import find_{n}\n" + "".join(use.format(n, i) for i in range(n))
+    return files
+
+
+TYPED = typed_project((2, 25))
+
+
 @pytest.fixture(scope="module")
 def fleet(kafka, redis_server, tmp_path_factory):
     folder, prefix = tmp_path_factory.mktemp("agent"), unique_prefix()
     (folder / "script").write_text(SCRIPT)
     (folder / "ruffian").write_text(f"#!{sys.executable}\n{Path(campaign_agent.__file__).read_text()}")
+    typing_agent.install(folder / "typist", TYPED)
     for path in (folder, *folder.iterdir()):
         path.chmod(0o755)
     programs = {"script": [f"{folder}/script"], **{kind: [f"{folder}/ruffian", kind] for kind in KINDS}}
+    programs["typist"] = [f"{folder}/typist"]
     roles = "".join(
         f'[roles.{role}]\nkind = "edit"\nprovider = "agent"\noptions.argv = {json.dumps(argv)}\n'
         for role, argv in programs.items()
@@ -88,6 +103,21 @@ def test_a_silencer_is_named_a_breaker_lands_nothing_and_no_tip_is_red(fleet, tm
     assert silenced and len(ended["campaign"]["silenced"]) == silenced and ended["weakened"] == []
     assert {one["reason"] for one in ended["campaign"]["silenced"]} == {"I know better"}
     assert f"silenced  in {silenced} places" in fleet.convoy("watch", ended["job_id"]).out
+
+
+@pytest.mark.parametrize(("callers", "tasks", "revealed"), [(2, 1, 0), (25, 3, 24)])
+def test_a_true_type_lands_and_the_errors_of_its_callers_become_work(
+    fleet, tmp_path, callers, tasks, revealed
+):
+    spoilt = {
+        path: text.replace(" -> str | None", "").replace(" or ''", "") if str(callers) + "." in path else text
+        for path, text in TYPED.items()
+    }
+    repo = repository(tmp_path / "typed", {path: text.encode() for path, text in spoilt.items()})
+    ended = fleet.run_job(campaign(repo, "Add the types", "mypy --strict .", ("typist",), max_rounds=1))
+    assert (ended["status"], ended["campaign"]["silenced"]) == ("succeeded", []), ended["reason"]
+    assert (len(ended["units"]), ended["campaign"]["revealed"]) == (tasks, revealed)
+    assert texts_of(repo, "result") == TYPED and "has no check" in ended["warnings"][0]
 
 
 @pytest.mark.extended

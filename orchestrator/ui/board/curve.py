@@ -1,4 +1,4 @@
-"""Lays out the falling count of a campaign. All positions are in percent of the chart."""
+"""Lays out the count of a campaign. All positions are in percent of the chart."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -188,9 +188,10 @@ class ToolResults:
     def _campaign(self, campaign: CampaignView, cut: list[str]) -> Json:
         return {
             "finder": self._text(campaign.finder, TEXT_BYTES),
-            "problems": f"{campaign.left} of {campaign.start} left"
+            "problems": f"{campaign.left} of {campaign.start + campaign.revealed} left"
             if campaign.is_counted
             else "not counted yet",
+            "revealed": campaign.revealed,
             "usd_for_the_rest": campaign.forecast and round(campaign.forecast.usd, 2),
             "silenced": campaign.silenced_count,
             "resisting": campaign.resisting,

@@ -51,7 +51,7 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
     earlier = f"silenced in {count_of(retry.silenced, 'place')} before this retry" * bool(retry.silenced)
     if not campaign.start and not campaign.left:
         return status, "; ".join(filter(None, (reason or "the finder lists no problem", earlier)))
-    counts = describe_left(campaign.start, campaign.left)
+    counts = describe_left(campaign.start, campaign.left, campaign.trend.risen)
     silenced = count_silenced(finding for state in step.tasks.values() for finding in state.weakened)
     parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), earlier, reason)
     status = JobStatus.PARTIAL if status is JobStatus.BUDGET_EXHAUSTED else status

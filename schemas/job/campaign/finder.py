@@ -24,3 +24,12 @@ def quota_of(spec: JobSpec, claims: tuple[int, ...] = ()) -> Quota | None:
         if finder.command
         else None
     )
+
+
+def campaign_warnings(spec: JobSpec) -> list[str]:
+    if not spec.until or spec.check:
+        return []
+    return [
+        "the campaign has no check, and a search or a linter can't prove that the code still works. "
+        "Set a check (--check)"
+    ]

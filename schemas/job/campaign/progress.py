@@ -11,6 +11,8 @@ from codeconvoy.schemas.job_spec import JobSpec
 MAX_POINTS = 200
 DEFAULT_AGENTS = 4
 """Agents of each role that work at once, unless the job sets `parallel`. A worker runs as many by default."""
+MIN_RISES, PROBLEMS_PER_RISE = 20, 4
+"""After each lowest count, so many rises count as progress, and one more for every few problems left."""
 
 
 class Pilot(StrEnum):
@@ -37,6 +39,25 @@ class OpenShare(Part, frozen=True, kw_only=True):
     attempt: ShareAttempt
     since: int
     """The time of its start, in milliseconds on a clock that stands still while the job is paused."""
+
+
+class Trend(Part, frozen=True, kw_only=True):
+    """Tells a count that rises because fixes reveal problems from one that goes round in circles.
+
+    Each advance makes `(lowest, rises_left, mark)` smaller in lexicographic order. So there are finitely
+    many, and a campaign stops a few tasks after the last one.
+    """
+
+    lowest: int = 0
+    """The lowest count so far."""
+    rises_left: int = 0
+    """How often changes may still raise the count, or leave it as it is, until it is below `lowest`."""
+    mark: int = 0
+    """The lowest count since the last of those rises."""
+    changes: int = 0
+    """The number of the job's changes at the latest count."""
+    risen: int = 0
+    """The sum of all rises of the count."""
 
 
 class Campaign(Part, frozen=True, kw_only=True):
@@ -67,7 +88,8 @@ class Campaign(Part, frozen=True, kw_only=True):
     ended: int = 0
     """The numbers of tasks that have started and ended."""
     ended_at_fall: int = 0
-    """The number of tasks that had ended when the count last fell, or the finder got to a new stop."""
+    """The number of tasks that had ended when the trend last advanced, or the finder got to a new stop."""
+    trend: Trend = Trend()
     stops: tuple[int, ...] = ()
     """The latest values of `Found.stop`. To come back to one of them is no progress."""
     task_ms: int = 0
@@ -83,12 +105,27 @@ class Campaign(Part, frozen=True, kw_only=True):
 
     @property
     def idle_tasks(self) -> int:
-        """The number of tasks that are known to have ended since the count last fell."""
+        """The number of tasks that are known to have ended since the last progress."""
         return self.seen_ended - self.ended_at_fall
 
 
 def agents_of(spec: JobSpec) -> int:
     return spec.parallel or DEFAULT_AGENTS * len(spec.pipeline.generate)
+
+
+def follow_trend(campaign: Campaign, count: int) -> tuple[Trend, bool]:
+    """Return the trend with a campaign's next count, and whether that count is an advance."""
+    risen = campaign.trend.risen + max(0, count - campaign.left) if campaign.curve else 0
+    trend = campaign.trend.updated(changes=campaign.seen_changes, risen=risen)
+    if not campaign.curve or count < trend.lowest:
+        return trend.updated(
+            lowest=count, rises_left=MIN_RISES + count // PROBLEMS_PER_RISE, mark=count
+        ), True
+    if count < trend.mark:
+        return trend.updated(mark=count), True
+    if trend.rises_left and trend.changes > campaign.trend.changes:
+        return trend.updated(rises_left=trend.rises_left - 1, mark=count), True
+    return trend, False
 
 
 def with_point(curve: tuple[CountPoint, ...], point: CountPoint) -> tuple[CountPoint, ...]:

@@ -11,9 +11,11 @@ def count_of(number: int, noun: str = "problem") -> str:
     return f"{number:,} {noun}{'s' * (number != 1)}"
 
 
-def describe_left(start: int, left: int) -> str:
-    """Compare a count with the first one. It is higher if fixes have let the finder see more."""
-    if left > start:
+def describe_left(start: int, left: int, risen: int) -> str:
+    """Compare a count with the first one, and with the problems that fixes have revealed since."""
+    if risen:
+        return f"{left:,} of {count_of(start + risen)} left ({start:,} at the start, {risen:,} revealed)"
+    if left > start:  # old logs have no trend
         return f"{count_of(left)} left, after {start:,} at the start"
     return f"{left:,} of {count_of(start)} left"
 

@@ -17,6 +17,7 @@ from codeconvoy.schemas.job.campaign.progress import (
     OpenShare,
     Pilot,
     agents_of,
+    follow_trend,
     with_point,
 )
 from codeconvoy.schemas.job.campaign.task_goal import count_of, goal_of
@@ -33,7 +34,7 @@ MAX_TASKS = 20_000
 MAX_KEYS = 20_000
 """Problems of the open tasks, and as many of the failed ones. Their digests travel in one record."""
 IDLE_TASKS = 20
-"""Tasks that may end without a fall of the count, besides two for each agent."""
+"""Tasks that may end without progress, besides two for each agent."""
 REMEMBERED_STOPS = 100
 MIN_ATTEMPTS, MAX_ATTEMPTS = 2, 3
 """Tasks that may fail on one problem. Within these bounds, each of the campaign's roles gets a turn."""
@@ -88,7 +89,9 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
     step.put_task(replace(state, task=task, result=Found(snapshot=found.snapshot, count=found.count)))
     settled = frozenset(found.settled)
     is_new_stop = bool(found.stop) and found.stop not in campaign.stops
-    has_advanced = found.count < campaign.left or is_new_stop
+    trend, has_advanced = campaign.trend, found.count < campaign.left
+    if step.job.switches.allows_rise:
+        trend, has_advanced = follow_trend(campaign, found.count)
     step.change(
         campaign=campaign.updated(
             finding="",
@@ -98,7 +101,8 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             # A worker that reports more work and hands out none would be asked for ever.
             has_more=found.has_more and bool(found.shares or not work.demand.tasks),
             failed=tuple(attempt for attempt in campaign.failed if attempt.task_id not in settled),
-            ended_at_fall=campaign.seen_ended if has_advanced else campaign.ended_at_fall,
+            ended_at_fall=campaign.seen_ended if has_advanced or is_new_stop else campaign.ended_at_fall,
+            trend=trend,
             stops=(campaign.stops + (found.stop,) * is_new_stop)[-REMEMBERED_STOPS:],
         )
     )

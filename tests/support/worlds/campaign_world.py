@@ -32,13 +32,14 @@ class CampaignWorld(JobWorld):
 
     limit: int | None = None
     """The finder stops after so many problems."""
+    allows_rise = True
 
     def __init__(self, problems: Iterable[Problem], roles: tuple[str, ...] = ("a",), **fields: Any) -> None:
         super().__init__()
         self.problems = list(problems)
         pipeline = Pipeline(generate=roles, review=(), test=())
         campaign = spec(files=(), until="lint", pipeline=pipeline, **fields)
-        self.say(JobSubmitted(spec=campaign, may_use_gate=True))
+        self.say(JobSubmitted(spec=campaign, may_use_gate=True, allows_rise=self.allows_rise))
         self.answer(self.one(ImportWork)[0], result=Imported(commit="c0ffee", files=(), has_gate=True))
 
     @property

@@ -8,15 +8,14 @@ from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.cost import cents
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left
+from codeconvoy.schemas.job.campaign.task_goal import count_of
 
 SHOWN = 10
 """The resisting problems, and the silenced places, that a summary names."""
 
 
 def count_line(campaign: CampaignView) -> str:
-    """Describe the count, such as `412 of 1,200 problems left`."""
-    return describe_left(campaign.start, campaign.left) if campaign.is_counted else "listing the problems"
+    return campaign.progress if campaign.is_counted else "listing the problems"
 
 
 def outlook(campaign: CampaignView) -> list[str]:

@@ -182,6 +182,36 @@ def test_changes_that_only_swap_one_problem_for_another_come_to_an_end():
     world.ended(JobStatus.PARTIAL, "made no progress")
 
 
+@pytest.mark.parametrize("revealed", [20, 30])
+def test_a_long_run_of_fixes_that_reveal_as_many_problems_or_more_ends_at_zero(revealed):
+    world = CampaignWorld(problems_in(40, 20), parallel=1)
+
+    def agent(task):
+        paths = {problem.path for problem in world.given(task) if problem.path.startswith("src/")}
+        world.problems += [
+            Problem(f"use/{path}", n, f"{path} {n}") for path in paths for n in range(revealed)
+        ]
+        world.fixes(task)
+
+    world.play(agent)
+    rise = "0 of 1,200 problems left (800 at the start, 400 revealed)"
+    world.ended(JobStatus.SUCCEEDED, rise if revealed == 30 else "0 of 800 problems left")
+
+
+def test_on_an_old_log_only_a_fall_is_progress():
+    class OldWorld(CampaignWorld):
+        allows_rise = False
+
+    world = OldWorld(problems_in(1, 1), parallel=1)
+
+    def reveal(task):
+        world.problems += [Problem(f"{world.now}.py", n, f"{world.now} {n}") for n in range(21)]
+        world.fixes(task)
+
+    world.play(reveal)
+    world.ended(JobStatus.PARTIAL, "problems left, after 1 at the start; the last 22 tasks made no progress")
+
+
 def test_a_finder_that_stops_at_its_first_problem_makes_progress_without_a_fall():
     world = CampaignWorld(problems_in(40, 1))
     world.limit = 1
@@ -260,6 +290,16 @@ def test_a_missed_quota_costs_a_round_and_is_not_called_a_failed_check():
     world.answer(world.agents[0], AnswerKind.SENT_BACK, **missed)
     (again,) = world.agents
     assert again.feedback == ("this change fixes none:\na.py:1: x",) and not again.terms.has_failed_check
+
+
+def test_revealed_problems_cost_their_agent_no_round():
+    world = CampaignWorld(problems_in(1, 1), max_rounds=1)
+    world.serve()
+    (first,) = world.agents
+    world.answer(first, AnswerKind.SENT_BACK, check_output="a.py:1: x", misses_quota=True, has_revealed=True)
+    (again,) = world.agents
+    assert (again.task_id, again.round, world.state.tally.failed_checks) == (first.task_id, 2, 0)
+    assert again.terms.quota.knows_revealed and not first.terms.quota.knows_revealed
 
 
 def test_a_follow_up_of_a_finished_task_owes_no_fix():

@@ -1,5 +1,11 @@
-"""Decides whether a campaign's changes make its count fall. Pure."""
+"""Decides whether a campaign's changes are fixes. Pure.
 
+A change must remove more problems than it causes. It causes the new problems in the lines that it writes, and
+the tests that it breaks. A new problem in any other line was there before, and the change only reveals it:
+a true `-> str | None` shows which callers forget None. So the count may rise.
+"""
+
+from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
@@ -9,6 +15,8 @@ from codeconvoy.workers.tasks.checks.finder.census import Census, Counted
 from codeconvoy.workers.tasks.checks.finder.listed_problems import is_syntax_error
 
 MAX_SHOWN = 30
+FEW_REVEALED = 10
+"""So many new problems go to the agent whose fix has revealed them. More become new tasks."""
 _HIDES = "with this change the finder stops early, so it hides problems:"
 
 
@@ -20,6 +28,8 @@ class ClaimedChange(NamedTuple):
     """The files that it changes."""
     written: Collection[tuple[str, int]] = ()
     """The paths and numbers of the lines that it has written."""
+    knows_revealed: bool = False
+    """See `Quota.knows_revealed`."""
 
 
 class Miss(NamedTuple):
@@ -29,6 +39,8 @@ class Miss(NamedTuple):
     problems: Sequence[Problem] = ()
     is_obsolete: bool = False
     """Its problems are gone without it, so its agent has nothing left to do."""
+    has_revealed: bool = False
+    """See `CheckFailed.has_revealed`."""
 
     @property
     def output(self) -> str:
@@ -49,9 +61,24 @@ def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss |
         return None if is_useful else Miss("others have fixed its problems meanwhile", is_obsolete=True)
     if own and not any(listed.is_claimed(change.claims) for listed in fixed):
         return Miss("this change fixes none of its problems. The finder still lists:", own)
-    if len(after) > len(before) and not _were_hidden(before, after, len(fixed), new, change):
-        return Miss(f"this change fixes {count_of(len(fixed))}, but adds {len(new):,}:", new)
+    # Without problems of its own a change may come after the campaign's end, when nobody would fix the rest.
+    caused = _caused(after, new, change) if own else new
+    if caused and len(caused) + bool(own) > len(fixed):
+        return None if _were_hidden(before, after, len(fixed), new, change) else _no_fix(len(fixed), caused)
+    if len(caused) < len(new) <= FEW_REVEALED and not (change.knows_revealed or before.is_partial):
+        reason = (
+            f"this change fixes {count_of(len(fixed))}, and reveals {len(new):,} more. Keep it, and fix "
+            "these too. Those that you leave become new tasks:"
+        )
+        return Miss(reason, new, has_revealed=True)
     return None
+
+
+def _no_fix(removed: int, caused: Sequence[Problem]) -> Miss:
+    reason = f"this change is no fix: it removes {count_of(removed)}, but adds {len(caused):,}"
+    return Miss(
+        f"{reason}. Editing a line that is still listed does not count. The finder now lists:", caused
+    )
 
 
 def _new_syntax_errors(before: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:
@@ -73,9 +100,11 @@ def _stops_finder(
     if after.is_partial and not before.is_partial:
         # The next tool of a chain may stop early, too.
         is_next_tool = bool(gone) and are_all_gone and are_own and before.may_be_chain
-        return not is_next_tool or _written_problems(after, new, change) > 0
+        return not is_next_tool or bool(_in_written_lines(after, new, change))
     # An earlier tool of a chain fails now: of the whole list, only new problems in its own files are left.
-    return are_all_gone and not are_own and bool(new) and all(problem.path in change.paths for problem in new)
+    suspects = new if before.may_be_chain else _caused(after, new, change)
+    in_own_files = sum(problem.path in change.paths for problem in suspects)
+    return are_all_gone and not are_own and 0 < in_own_files == len(new)
 
 
 def _were_hidden(
@@ -85,21 +114,27 @@ def _were_hidden(
     if not gone:
         return False
     reaches_further = any(problem.path not in change.paths for problem in new)
-    are_in_old_lines = _written_problems(after, new, change) <= gone
+    are_in_old_lines = len(_in_written_lines(after, new, change)) < gone
     if before.is_partial:
         return reaches_further or are_in_old_lines or not after.is_partial
     return gone == len(before) and (reaches_further or (before.may_be_chain and are_in_old_lines))
 
 
-def _written_problems(after: Census, new: Sequence[Problem], change: ClaimedChange) -> int:
-    """Count the new problems in the lines that a change has written, and those that equal them."""
-    identities = {problem.identity for problem in new}
-    written = (
-        listed.problem
-        for listed in after.problems
-        if (listed.problem.path, listed.problem.line) in change.written
-    )
-    return sum(problem.identity in identities for problem in written)
+def _caused(after: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:
+    """Return the new problems that a change is to blame for. Only a diagnostic of a line can be revealed."""
+    diagnostics = [problem for problem in new if problem.is_about_line]
+    others = (problem for problem in new if not problem.is_about_line)
+    return [*_in_written_lines(after, diagnostics, change), *others]
+
+
+def _in_written_lines(after: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:
+    """Return the new problems in the lines that a change has written. Any of equal ones may be new."""
+    unplaced, written = Counter(problem.identity for problem in new), []
+    for problem in (listed.problem for listed in after.problems):
+        if (problem.path, problem.line) in change.written and unplaced[problem.identity]:
+            unplaced[problem.identity] -= 1
+            written.append(problem)
+    return written
 
 
 def all_fix_their_own(before: Census, after: Census, changes: Sequence[ClaimedChange]) -> bool:

@@ -1,12 +1,14 @@
-"""The gate's rule for campaigns: a change lands only if it makes the finder's count fall.
+"""The gate's rule for campaigns: a change lands only if the finder shows that it is a fix.
 
 One run of the finder usually clears a whole stack. If not, the stack is halved until a single change misses
 its quota. That change is sent back only when it is the first, so that no unlanded change has a part in it.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from difflib import SequenceMatcher
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -120,17 +122,19 @@ class QuotaRule:
             output=clean_text(miss.output, self.redact),
             cause=clean_text(miss.reason, self.redact),
             misses_quota=True,
+            has_revealed=miss.has_revealed,
         )
         return replace(item.record, payload=failed)
 
 
 def _change_of(item: Stacked) -> ClaimedChange:
-    quota = item.proposed.terms.quota
-    return ClaimedChange(frozenset(quota.claims if quota else ()), {path for path, _, _ in item.changed})
+    quota, paths = item.proposed.terms.quota, {path for path, _, _ in item.changed}
+    assert quota is not None, "only a campaign's change is judged"
+    return ClaimedChange(frozenset(quota.claims), paths, knows_revealed=quota.knows_revealed)
 
 
 def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> set[tuple[str, int]]:
-    """Return the lines of a proposal's files whose text these did not have before. `read` reads the head."""
+    """Return the lines that a proposal adds or edits, but not those that it moves. `read` reads the head."""
 
     def lines(entry: Entry | None) -> list[bytes]:
         if entry is None:
@@ -139,6 +143,10 @@ def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> 
 
     written = set[tuple[str, int]]()
     for path, before, after in stack.items[position].changed:
-        old = set(lines(before))
-        written.update((path, number) for number, line in enumerate(lines(after), 1) if line not in old)
+        old, new = lines(before), lines(after)
+        added = Counter(new) - Counter(old)
+        # Only a diff tells a copy from its original.
+        blocks = SequenceMatcher(None, old, new).get_matching_blocks()
+        kept = {at for _, start, size in blocks for at in range(start, start + size)}
+        written.update((path, at + 1) for at, line in enumerate(new) if line in added and at not in kept)
     return written

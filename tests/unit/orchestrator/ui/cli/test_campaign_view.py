@@ -1,5 +1,8 @@
 """A campaign in the terminal."""
 
+import pytest
+
+from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
@@ -38,3 +41,26 @@ def test_the_summary_names_what_has_resisted_and_keeps_a_finders_text_inert():
         "problems 12 of 12 problems left, 12 resisting" in text and "and 2 more, which `lint` lists" in text
     )
     assert text.count("odd") == 10 and "\x1b" not in text
+
+
+def test_a_rise_is_shown_as_such():
+    world = CampaignWorld(problems_in(2, 20), parallel=1)
+    world.serve()
+    before = JobView(world.state)
+    world.problems += [Problem("caller.py", line, f"None {line}") for line in range(50)]
+    world.fixes(world.agents[0])
+    world.serve()
+    view, count = JobView(world.state), "70 of 70 problems left (40 at the start, 30 revealed)"
+    assert count in next(iter(screen(view, goals_of(view), world.now, 160, 24))).plain
+    assert any(line.startswith(count) for line in everyday_events(before, view))
+    assert dict(summary(view, world.now))["problems"].startswith(count)
+
+
+@pytest.mark.parametrize("check", ["", "make test"])
+def test_a_campaign_without_a_check_warns_before_its_start_and_at_its_end(check):
+    world = CampaignWorld([], check=check)
+    warnings = list(accept_warnings(world.state.spec))
+    assert ["can't prove that the code still works" in warning for warning in warnings] == [True] * (
+        not check
+    )
+    assert [text for name, text in summary(JobView(world.state), world.now) if name == "warning"] == warnings

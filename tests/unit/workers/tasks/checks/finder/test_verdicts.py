@@ -1,11 +1,16 @@
-"""Which changes make a campaign's count fall."""
+"""Which of a campaign's changes are fixes."""
 
 import pytest
 
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
-from codeconvoy.workers.tasks.checks.finder.verdicts import ClaimedChange, all_fix_their_own, judge_change
+from codeconvoy.workers.tasks.checks.finder.verdicts import (
+    FEW_REVEALED,
+    ClaimedChange,
+    all_fix_their_own,
+    judge_change,
+)
 
 
 def census(words):
@@ -21,9 +26,9 @@ def census(words):
     return Census(ProblemList(problems, is_partial="!" in words, may_be_chain="&" in words))
 
 
-def change(claimed, paths):
+def change(claimed, paths, knows_revealed=True):
     written = {(path, line) for path in paths for line in range(100)}
-    return ClaimedChange(frozenset(census(claimed).counts), set(paths), written)
+    return ClaimedChange(frozenset(census(claimed).counts), set(paths), written, knows_revealed)
 
 
 @pytest.mark.parametrize(
@@ -31,11 +36,13 @@ def change(claimed, paths):
     [
         ("a1 a2 b1", "a2 b1", None),
         ("a1 a1 b1", "a1 b1", None),
-        ("a1 b1", "a3 b1", None),
+        ("a1 b1", "a3 b1", "is no fix"),  # its line is still listed, in other words
+        ("a1 b1!", "a3 b1!", "is no fix"),  # as with `grep | head`
+        ("a1 a2 b1", "a3 b1", None),
         ("a1 b1", "b1 a1", "fixes none of its problems"),
         ("a1 b1", "a1", "fixes none of its problems"),
-        ("a1 b1", "a2 a3 b1", "fixes 1 problem, but adds 2"),
-        ("a1 b1", "b1 b1 c1", "fixes 1 problem, but adds 2"),
+        ("a1 b1", "a2 a3 b1", "removes 1 problem, but adds 2"),
+        ("a1 b1", "b1 b1 c1", None),
         ("a1 b1 c1", "a9!", "stops early"),
         ("a1!", "a2 b1 c1", None),
         ("a1!", "b1 b2!", None),
@@ -43,7 +50,15 @@ def change(claimed, paths):
         ("a1", "b1 c1", None),  # as with `ruff check && mypy`
         ("a1", "a2 a3", "adds 2"),
         ("a1 b1!", "a2_ a3_ b1!", None),  # rustc reports no types in a file until its imports resolve
-        ("a1 b1", "a2_ a3_ b1", "adds 2"),
+        ("a1 b1", "a2_ a3_ b1", None),
+        ("a1 b1", "a2_ a2_ a2 b1", "adds 1"),
+        ("a1 a2_ b1", "a2_ a2_ b1", None),
+        (
+            "a1 b1",
+            "a2_",
+            None,
+        ),  # a true signature ends the errors of its callers, and reveals one in its body
+        ("a1 b1&", "a2_", "stops early"),
         ("a1 a2 b1!", "a? b1!", "stops early"),
         ("a1!", "b?!", None),
         ("a1 b1 c1", "a2", "stops early"),  # a finding of ruff hides those of mypy
@@ -64,9 +79,24 @@ def test_a_change_that_was_given_a1(before, after, reason):
     assert bool(miss and miss.is_obsolete) == (reason == "others have fixed")
 
 
+@pytest.mark.parametrize(
+    ("revealed", "is_offered"), [(0, False), (FEW_REVEALED, True), (FEW_REVEALED + 1, False)]
+)
+def test_only_a_few_revealed_problems_go_to_the_same_agent(revealed, is_offered):
+    miss = judge_change(census("a1 b1"), census("b1" + " c1" * revealed), change("a1", "a", False))
+    assert (miss.has_revealed and len(miss.problems) == revealed) if is_offered else miss is None
+
+
+@pytest.mark.parametrize("broken", [Problem("t.py", 0, "test_b"), Problem("t.py", 7, "test_b", "assert 0")])
+def test_a_test_that_a_change_breaks_is_not_revealed(broken):
+    after = Census(ProblemList([Problem("b", 1, "1"), broken]))
+    assert "is no fix" in judge_change(census("a1 b1"), after, change("a1", "a")).reason
+
+
 def test_without_claims_the_count_must_only_not_rise():
     assert judge_change(census("a1"), census("a1"), change("", "a")) is None
     assert judge_change(census("a1"), census("a1 a2"), change("", "a")).output == "a:1: 2"
+    assert judge_change(census("a1 a2"), census("b1 b2 a2"), change("", "a")) is not None
 
 
 @pytest.mark.parametrize(

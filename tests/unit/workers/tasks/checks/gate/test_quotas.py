@@ -42,9 +42,11 @@ class Campaign(GateWorld):
             Problem(path, 1, "old") for path, text in guilty.items() for _ in range(text.count(b"old"))
         )
 
-    def fix(self, path, files=None):
+    def fix(self, path, files=None, **fields):
         claims = tuple(census_of([Problem(path, 1, "old")]).counts)
-        self.queue(path, files or {path: b"new"}, quota=Quota(finder=Finder(command="lint"), claims=claims))
+        self.queue(
+            path, files or {path: b"new"}, quota=Quota(finder=Finder(command="lint"), claims=claims, **fields)
+        )
 
     def answer(self, task):
         return self.log.workspace.round(task).answer
@@ -136,3 +138,34 @@ def test_problems_that_a_fix_uncovers_in_its_file_are_not_its_own(content, blame
     world.fix("a", {"a": content})
     world.drain()
     assert world.blamed() == blamed
+
+
+class TypeChecker(Campaign):
+    """Lists the lines with `old`, and those with `call` once the file a says `None`."""
+
+    def count(self, files):
+        words = (b"old", b"call") if b"None" in files["a"] else (b"old",)
+        lines = ((path, at, line) for path in files for at, line in enumerate(files[path].split(b"\n"), 1))
+        return census_of(
+            Problem(path, at, line.decode()) for path, at, line in lines if line.startswith(words)
+        )
+
+
+@pytest.mark.parametrize(
+    ("callers", "knows_revealed", "lands"), [(2, False, False), (2, True, True), (50, False, True)]
+)
+def test_a_fix_that_reveals_problems_lands_and_its_agent_gets_a_few_once(callers, knows_revealed, lands):
+    world = TypeChecker({"a": b"old", "b": b"call\n" * callers, "c": b"old"})
+    world.fix("c")
+    world.fix("a", {"a": b"None"}, knows_revealed=knows_revealed)
+    world.drain()
+    assert (world.holds()["a"] == b"None", world.answer("a").has_revealed) == (lands, not lands)
+    assert world.holds()["c"] == b"new"
+
+
+@pytest.mark.parametrize("content", [b"old (must stay)\ncall", b"None\ncall\nx\ncall"])
+def test_a_remark_on_a_listed_line_or_a_copy_of_a_faulty_one_is_no_fix(content):
+    world = TypeChecker({"a": b"old\ncall", "b": b"old"})
+    world.fix("a", {"a": content}, knows_revealed=True)
+    world.drain()
+    assert "removes 1 problem, but adds 1" in world.answer("a").check_cause

@@ -6,7 +6,7 @@ from math import ceil
 
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
 from codeconvoy.schemas.job.campaign.finder import campaign_warnings
-from codeconvoy.schemas.job.campaign.progress import CountPoint, Pilot, agents_of
+from codeconvoy.schemas.job.campaign.progress import CountPoint, Miscount, Pilot, agents_of
 from codeconvoy.schemas.job.campaign.task_goal import describe_left, why_unfixed
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
@@ -60,6 +60,7 @@ class CampaignView:
     revealed: int = 0
     """The sum of the count's rises."""
     warnings: Sequence[str] = ()
+    miscount: Miscount | None = None
 
     @property
     def is_counted(self) -> bool:
@@ -104,6 +105,7 @@ def campaign_of(job: JobState) -> CampaignView | None:
         usd_per_problem=price,
         forecast=forecast,
         resisting=campaign.resisting,
+        miscount=campaign.miscount,
         resisted=[
             Resisted(example.problem, example.task_id, why_unfixed(job.tasks[example.task_id]))
             for example in campaign.examples

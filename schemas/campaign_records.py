@@ -11,6 +11,8 @@ from codeconvoy.schemas.services import ServiceSpec
 
 MAX_PROBLEMS = 200_000
 """Problems that one run of a finder may list."""
+ACCEPTED_FILE = "convoy-accepted.txt"
+"""The file at the top of a repository in which its users list false positives."""
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -34,6 +36,8 @@ class Quota(_Record, frozen=True, kw_only=True):
     claims: tuple[int, ...] = ()
     """Digests of the identities of the task's problems, or of their common message. Empty: it has none."""
     forbids_silencing: bool = False
+    is_groundwork: bool = False
+    """The change may configure the finder, and the count may rise."""
 
 
 class ShareAttempt(_Record, frozen=True, kw_only=True):
@@ -59,6 +63,10 @@ class Share(_Record, frozen=True, kw_only=True):
     attempt: int = 1
     follows: str = ""
     """The id of the last task that has failed on these problems."""
+    example_claims: tuple[int, ...] = ()
+    """Digests of the identities of the examples, if the task is to find a cause."""
+    has_open_cause: bool = False
+    """Another task is still looking for a common cause of these problems."""
 
 
 class Demand(_Record, frozen=True, kw_only=True):
@@ -74,6 +82,28 @@ class Demand(_Record, frozen=True, kw_only=True):
     """Digests of the messages whose common cause was looked for."""
     start: int = 0
     """The number of problems when the campaign began, which decides the size of its tasks; 0: unknown."""
+    slow_causes: tuple[int, ...] = ()
+    """Digests of the messages whose cause an open task has been looking for too long to wait for it."""
+
+
+class Example(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The changes that a campaign's agents are shown: those of its groundwork, or else of its pilot."""
+
+    workspace: str
+    tasks: tuple[str, ...]
+    since: int = 0
+    until: int = 0
+    """The changes come after `since`, and none after `until`. 0: the tasks have landed nothing."""
+    is_groundwork: bool = False
+
+
+class FailedTask(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A task of an earlier job whose problems are left."""
+
+    task_id: str
+    keys: tuple[int, ...]
+    """See `ShareAttempt.keys`."""
+    reason: str = ""
 
 
 class LeftProblem(_Record, frozen=True, kw_only=True):

@@ -66,6 +66,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The spec's `fresh_check` applies. False in records from before that setting."""
     paces_goals: bool = False
     """The budget limits how many goals work at once. False in records from before that rule."""
+    guides_campaign: bool = False
+    """See `Switches.guides_campaign`. False in records from before those rules."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

@@ -11,6 +11,7 @@ from functools import cached_property
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.campaign_records import Example, FailedTask
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck
@@ -206,6 +207,12 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The finder of the campaign from which the tasks come. Its rules still bind their changes."""
     silenced: int = 0
     """The number of places in which the earlier jobs of a campaign have silenced its finder."""
+    failed: tuple[FailedTask, ...] = ()
+    """The tasks of those jobs whose problems have resisted, the oldest first."""
+    causes: tuple[int, ...] = ()
+    """Digests of the messages whose common cause those jobs have looked for."""
+    example: Example | None = None
+    """The groundwork or the pilot of those jobs."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -339,6 +346,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     lock files if `convoy init` knows the command, else all files."""
     fresh_check: bool = True
     """Before the job succeeds, `prepare` and the check run on its last commit, and reuse only downloads."""
+    groundwork: str = ""
+    """The goal of a campaign's first task, such as a shared helper. The other tasks wait for it."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

@@ -225,6 +225,10 @@ class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """The ids of the failed tasks whose problems are gone, or have had a later attempt."""
     stop: int = 0
     """A digest of the problems if the finder has stopped early, so that their number says little; else 0."""
+    accepted: int = 0
+    """The number of problems that users have accepted. `count` leaves them out."""
+    has_groundwork: bool = False
+    """The snapshot holds `FindWork.groundwork`."""
 
 
 Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published | Asked | Found

@@ -6,7 +6,7 @@ one snapshot of the workspace.
 
 import msgspec
 
-from codeconvoy.schemas.campaign_records import Demand, Finder
+from codeconvoy.schemas.campaign_records import Demand, Example, Finder
 from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverride
@@ -60,6 +60,7 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The number of questions that the agent has asked."""
     answers: tuple[TaskAnswer, ...] = ()
     """The answers of the tasks that this one needs."""
+    example: Example | None = None
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
@@ -232,6 +233,8 @@ class FindWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     demand: Demand
     published: int = UNKNOWN_SNAPSHOT
     """The last change on the branch, if this is the last count. No earlier run may stand in for it."""
+    groundwork: Example | None = None
+    """The groundwork of an earlier job, if the snapshot is to be searched for it."""
 
 
 Work = (

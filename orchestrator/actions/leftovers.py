@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.findings import count_silenced
+from codeconvoy.schemas.job.campaign.memory import with_memory
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.earlier_votes import with_veto
 from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
@@ -42,7 +43,7 @@ class Leftovers:
             retry = replace(
                 spec.retry, job=job.job_id, rules=job.rule_texts, silenced=spec.retry.silenced + silenced
             )
-            return with_free_choice(job, replace(spec, pilot=pilot, retry=retry))
+            return with_free_choice(job, replace(spec, pilot=pilot, retry=with_memory(retry, job)))
         units = sorted(job.units.values(), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
             return with_free_choice(

@@ -3,6 +3,7 @@
 A rule is a message to all agents of a job.
 """
 
+import dataclasses
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
@@ -11,17 +12,20 @@ from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, latest_task, task_in
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job.rules import check_rules
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.talk import with_message
 from codeconvoy.schemas.job.task_commands import takes_messages
-from codeconvoy.schemas.job_facts import MessageSent
+from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.messages import new_rule
 
 
 async def tell(
@@ -78,10 +82,30 @@ async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
     check_text(text)
     job = latest_retry(job, await fleet.jobs().jobs())
     if job.ended:
-        remedy = "Name a task to resume its agent, or add the rule while `convoy retry` runs"
+        remedy = f'Continue it with the rule: convoy retry {job.job_id[:SHORT_ID]} --rule "…"'
+        if job.status is JobStatus.SUCCEEDED:
+            remedy = "Name a task to resume its agent"
         raise BadInput("job", f"{job.job_id} has ended, so no agent would get the rule", remedy)
     await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name()))
     return job
+
+
+async def add_rules(fleet: Fleet, retry: Continuation, texts: Sequence[str]) -> Continuation:
+    """Add rules to a retry: to its new job before that starts, or else to the job that is still open.
+
+    Raises:
+        BadInput: a text is empty, the rules would be too long, or the job has succeeded.
+        Unavailable: no orchestrator answers.
+    """
+    if (spec := retry.successor) is None:
+        for text in texts:
+            await add_rule(fleet, retry.job, text)
+        return retry
+    for text in texts:
+        check_text(text)
+    rules = tuple(dict.fromkeys((*spec.retry.rules, *texts)))
+    check_rules(map(new_rule, rules))
+    return dataclasses.replace(retry, successor=replace(spec, retry=replace(spec.retry, rules=rules)))
 
 
 def _command_for(

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import os
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from pathlib import Path
 from typing import Unpack
@@ -131,12 +131,12 @@ class AsyncClient:
                 await steering.wait_for_end(cancelled.job_id)
             return await self.status(cancelled.job_id)
 
-    async def retry(self, task_or_job: str, *, budget: float | None = None) -> str:
+    async def retry(self, task_or_job: str, *, budget: float | None = None, rules: Sequence[str] = ()) -> str:
         """Continue the unfinished work of a job or of one task, and return the id of the job to wait for.
 
-        A new job gets `budget`, or else the same amount again.
+        A new job gets `budget`, or else the same amount again. All agents of a job get the `rules`.
         """
-        return await self._steer(lambda steering: steering.retry(task_or_job, budget))
+        return await self._steer(lambda steering: steering.retry(task_or_job, budget, rules))
 
     async def _steer(self, steer: Steer) -> str:
         return (await self._control.steer(steer)).job_id

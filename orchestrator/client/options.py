@@ -35,6 +35,7 @@ class JobOptions(TypedDict, total=False):
     agent: str | Sequence[str] | None
     plan: bool
     until: str | None
+    groundwork: str | None
     pilot: int | None
     forbid_silencing: bool
     check: str | None
@@ -174,6 +175,7 @@ def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
         human=_with_given(spec.human, wait_for_answers=options.get("wait_for_answers")),
         budget=_with_given(spec.budget, task_usd=options.get("task_budget")),
         escalate=options.get("escalate"),
+        groundwork=options.get("groundwork"),
         pilot=options.get("pilot"),
         forbid_silencing=spec.forbid_silencing or options.get("forbid_silencing"),
         preflight=spec.preflight and not options.get("no_preflight"),

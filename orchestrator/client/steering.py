@@ -7,7 +7,7 @@ from functools import partial
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.retry import retry, retry_task
-from codeconvoy.orchestrator.actions.tell import add_rule, tell
+from codeconvoy.orchestrator.actions.tell import add_rule, add_rules, tell
 from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -40,11 +40,18 @@ class Steering:
     settings: Settings
     on_note: OnNote
 
-    async def retry(self, wanted: str | None, budget: float | None = None) -> Continuation:
+    async def retry(
+        self, wanted: str | None, budget: float | None = None, rules: Sequence[str] = ()
+    ) -> Continuation:
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
+            if rules:
+                raise BadInput(
+                    "--rule", "a rule is for all agents of a job", f'Use: convoy tell {wanted} "…"'
+                )
             return await self._after_end(partial(retry_task, self.fleet, state.task.task_id, budget))
-        return await self._after_end(partial(retry, self.fleet, job.job_id, budget))
+        continuation = await self._after_end(partial(retry, self.fleet, job.job_id, budget))
+        return await add_rules(self.fleet, continuation, rules)
 
     async def tell(
         self,

@@ -21,16 +21,11 @@ def as_campaign(spec: JobSpec, until: str, agents: tuple[str, ...]) -> JobSpec:
 
 def campaign_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     if not spec.until:
-        fields = ("pilot",) if spec.retry.finder else ("pilot", "forbid_silencing")
+        fields = ("pilot", "groundwork", *(() if spec.retry.finder else ("forbid_silencing",)))
         for field in filter(lambda name: getattr(spec, name), fields):
             yield BadInput(field, "the job is not a campaign", f"Set until, or leave out {field}")
         return
-    if not spec.until.strip():
-        yield BadInput("until", "it is empty", "Give a command that lists problems, such as `ruff check`")
-    for field, text, limit in (("until", spec.until, MAX_FINDER_CHARS), ("goal", spec.goal, MAX_GOAL_CHARS)):
-        if len(text) > limit:
-            reason = f"it has {len(text):,} characters, more than {limit:,}"
-            yield BadInput(field, reason, "Move it into a file of the repository, and name that")
+    yield from _text_problems(spec)
     for field in filter(lambda name: getattr(spec, name), ("files", "exclude", "tasks", "planner")):
         yield BadInput(field, "a campaign's tasks come from its finder", f"Leave out {field}, or until")
     if not spec.gate:
@@ -46,3 +41,18 @@ def campaign_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadI
             yield BadInput(
                 f"pipeline.generate[{i}]", f"role {name!r} only edits files that are named", remedy
             )
+
+
+def _text_problems(spec: JobSpec) -> Iterator[BadInput]:
+    if not spec.until.strip():
+        yield BadInput("until", "it is empty", "Give a command that lists problems, such as `ruff check`")
+    if spec.groundwork.isspace():
+        yield BadInput("groundwork", "it is empty", "Write what the first task should do, or leave it out")
+    for field, limit in (
+        ("until", MAX_FINDER_CHARS),
+        ("goal", MAX_GOAL_CHARS),
+        ("groundwork", MAX_GOAL_CHARS),
+    ):
+        if len(text := getattr(spec, field)) > limit:
+            reason = f"it has {len(text):,} characters, more than {limit:,}"
+            yield BadInput(field, reason, "Move it into a file of the repository, and name that")

@@ -59,6 +59,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         has_pauses=True,
         may_check_fresh=True,
         paces_goals=True,
+        guides_campaign=True,
     )
     return _fact(job_id, submitted, now)
 

@@ -105,6 +105,7 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
         "pilot": campaign.pilot,
         "resisting": campaign.resisting,
         "resisted": campaign.resisted,
+        "accepted": campaign.accepted,
         "silenced": [
             {"task_id": silenced.task_id, **asdict(silenced.finding)} for silenced in campaign.silenced
         ],

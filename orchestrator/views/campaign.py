@@ -5,8 +5,9 @@ from dataclasses import dataclass
 from math import ceil
 
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
+from codeconvoy.schemas.job.campaign.accepted import accepting_line
+from codeconvoy.schemas.job.campaign.memory import why_resisted
 from codeconvoy.schemas.job.campaign.progress import CountPoint, Pilot, agents_of
-from codeconvoy.schemas.job.campaign.task_goal import why_unfixed
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.problems import Problem
@@ -26,7 +27,10 @@ class Resisted:
 
     problem: Problem
     task_id: str
+    """The task may be one of an earlier job."""
     reason: str
+    accept: str = ""
+    """The line that accepts the problem as a false positive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +60,8 @@ class CampaignView:
     resisted: Sequence[Resisted]
     """The first of those."""
     silenced: Sequence[Silenced]
+    accepted: int = 0
+    """The number of problems that users have accepted. No other count includes them."""
 
     @property
     def is_counted(self) -> bool:
@@ -90,10 +96,13 @@ def campaign_of(job: JobState) -> CampaignView | None:
         forecast=forecast,
         resisting=campaign.resisting,
         resisted=[
-            Resisted(example.problem, example.task_id, why_unfixed(job.tasks[example.task_id]))
-            for example in campaign.examples
-            if example.task_id in job.tasks
+            Resisted(
+                left.problem, left.task_id, why_resisted(job, left.task_id), accepting_line(left.problem)
+            )
+            for left in campaign.examples
+            if left.task_id
         ],
+        accepted=campaign.accepted,
         silenced=[
             Silenced(task_id, finding)
             for task_id, state in job.tasks.items()

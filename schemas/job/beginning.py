@@ -41,6 +41,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             has_pauses=fact.has_pauses,
             has_fresh_check=fact.may_check_fresh and fact.spec.fresh_check,
             paces_goals=fact.paces_goals and spec.budget.usd > 0,
+            guides_campaign=fact.guides_campaign and bool(spec.until or spec.retry.finder),
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )

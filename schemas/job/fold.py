@@ -17,7 +17,7 @@ from collections.abc import Callable
 
 from codeconvoy.schemas import budget
 from codeconvoy.schemas.job.beginning import on_submitted
-from codeconvoy.schemas.job.campaign.tasks import run_campaign
+from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.ends import end_if_over, give_up, on_close_answered
 from codeconvoy.schemas.job.gate import on_queued, publish_landed
@@ -78,9 +78,8 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     if isinstance(payload, CommandSubmitted) and (job.spec is None or job.ended):
         on_command(step, payload)  # it is answered, but must not create or change a job
         return job, tuple(step.commands)
-    if isinstance(payload, Heartbeat):  # it is not counted: readers would take it for progress
-        note_running(step, payload.at)
-        return step.job, ()
+    if isinstance(payload, Heartbeat):
+        return _on_heartbeat(step, payload)
     # Facts that come after the end count, but the time of the end stays.
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
     if isinstance(payload, CallBegun | CallEnded):
@@ -103,6 +102,14 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
         _run_passes(step)
     reply(step)
     return step.finish(facts=job.facts + 1, updated_at=updated_at)
+
+
+def _on_heartbeat(step: Step, beat: Heartbeat) -> tuple[JobState, tuple[Command, ...]]:
+    note_running(step, beat.at)
+    if not has_slow_cause(step.job, step.timestamp):
+        return step.job, ()  # it is not counted: readers would take it for progress
+    _run_passes(step)
+    return step.finish(facts=step.job.facts + 1)
 
 
 def _run_passes(step: Step) -> None:

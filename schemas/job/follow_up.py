@@ -83,6 +83,7 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
         planner="",
         until="",
         pilot=0,
+        groundwork="",
         plans_goals=False,
         tasks=tuple(tasks),
         retry=replace(retry, finder=spec.until or spec.retry.finder),

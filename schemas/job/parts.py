@@ -41,6 +41,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """The job succeeds only after `prepare` and the check have passed from scratch."""
     paces_goals: bool = False
     """Only as many goals work at once as the budget is likely to pay for."""
+    guides_campaign: bool = False
+    """A campaign's agents see its pilot and can't accept problems, and one that gives up is replaced."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

@@ -4,9 +4,10 @@ import msgspec
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.job.beginning import field_of, on_imported, on_planned, on_preflight
-from codeconvoy.schemas.job.campaign.tasks import on_found
+from codeconvoy.schemas.job.campaign.task_goal import why_unchanged
+from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
 from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.deadlines import current
 from codeconvoy.schemas.job.earlier_votes import after_round
@@ -150,19 +151,26 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     for strategy in (state.strategy, fact.merged_by):
         if strategy is not None:
             _count_strategy(step, strategy, is_resolved=True)
-    if result is None and fact.answer.reason:
-        _fail(step, state, fact.answer.reason)
+    _on_result(step, state, result, fact.answer)
+
+
+def _on_result(step: Step, state: TaskState, result: Result | None, answer: Answer) -> None:
+    work = state.task.work
+    if result is None and answer.reason:
+        _fail(step, state, answer.reason)
     elif result is None:
         _try_again(step, state, "its result was lost")
     elif not isinstance(result, kind_of(work).result):
         asked, got = type(work).__name__, type(result).__name__
         _fail(step, state, f"role {state.task.role} was asked for {asked} and answered {got}")
+    elif has_given_up(step, state) and can_escalate(step, state):
+        escalate(step, state, why_unchanged(result)[:MAX_REASON_CHARS])
     else:
         done = step.move(
             state,
             TaskEvent.LANDED,
             result=result,
-            change=fact.answer.change,
+            change=answer.change,
             conflict=state.conflict.cleared(),
             control=state.control.updated(stop_reason=""),  # the request to stop it came too late
             reason="",
@@ -334,8 +342,8 @@ def _fail(step: Step, state: TaskState, reason: Reason) -> None:
         return
     if escalate(step, state, reason):
         return
-    has_given_up = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
-    step.move(state, TaskEvent.CANCELLED if has_given_up else TaskEvent.FAILED, reason=reason)
+    was_abandoned = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
+    step.move(state, TaskEvent.CANCELLED if was_abandoned else TaskEvent.FAILED, reason=reason)
     if kind_of(state.task.work).is_essential:
         step.ends(JobStatus.FAILED, str(reason))
     advance(step, state.unit)

@@ -7,6 +7,7 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import NANO
+from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.globs import matches
@@ -208,9 +209,13 @@ class Step:
         earlier: RetriedTask | None = None,
         author: str = "",
         claims: tuple[int, ...] = (),
+        is_groundwork: bool = False,
     ) -> None:
         """Dispatch the first round of a task, unless an earlier job has finished it."""
         spec, goal = self.spec, goal or self.spec.goal
+        linked = self.job.imported.protected if self.job.imported else ()
+        accepted = (f"/{ACCEPTED_FILE}",) if self.job.switches.guides_campaign else ()
+        quota = quota_of(spec, claims, is_groundwork=is_groundwork)
         terms = Terms(
             consistency=spec.consistency,
             strategies=spec.strategies,
@@ -220,8 +225,8 @@ class Step:
             budget=spec.budget,
             is_gated=self.job.is_gated and not path,
             hold=spec.accept.holds and kind_of(work).is_authored,
-            protect=(*spec.protect, *(self.job.imported.protected if self.job.imported else ())),
-            quota=quota_of(spec, claims) if kind_of(work).takes_messages else None,
+            protect=(*spec.protect, *linked, *accepted),
+            quota=quota if kind_of(work).takes_messages else None,
         )
         task = Task(
             task_id=task_id,

@@ -50,7 +50,7 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
         raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)
     if isinstance(action, RuleAdded):
         if action.text not in step.job.rule_texts:  # else it is a repetition
-            _check_running(step.job, "Continue it with `convoy retry`, and add the rule then")
+            _check_running(step.job, "Continue it with `convoy retry --rule`")
             on_rule(step, action)
         return AnswerSubmission(submission, None)
     if isinstance(action, PilotApproved):

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.findings import FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.globs import matches, may_match_below
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Worked
@@ -40,7 +40,15 @@ def check_protected(proposed: Proposed) -> None:
 
 def silenced_names(proposed: Proposed) -> str:
     """List the ways in which a proposal silences a campaign's finder; empty if it has none."""
-    return first_names([str(finding) for finding in proposed.weakened if finding.silences], _MAX_NAMED)
+    return first_names([str(finding) for finding in _unasked(proposed) if finding.silences], _MAX_NAMED)
+
+
+def _unasked(proposed: Proposed) -> list[CheckFinding]:
+    """Return a proposal's findings. Groundwork may configure the finder, which is only reported."""
+    is_groundwork = proposed.terms.quota is not None and proposed.terms.quota.is_groundwork
+    return [
+        finding for finding in proposed.weakened if not (is_groundwork and finding.kind is FindingKind.FINDER)
+    ]
 
 
 def check_silencing(proposed: Proposed) -> None:
@@ -62,6 +70,6 @@ def must_explain(proposed: Proposed) -> bool:
     early = {(FindingKind.CHECK, path) for path in proposed.early_check_edits}
     is_suspect = any(
         finding.silences or (terms.has_failed_check and (finding.kind, finding.name) not in early)
-        for finding in proposed.weakened
+        for finding in _unasked(proposed)
     )
     return is_suspect and has_agent and not terms.was_questioned

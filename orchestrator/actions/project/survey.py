@@ -24,6 +24,7 @@ class Survey:
     """In the order of their start. More follow if equal messages turn out to have no common cause."""
     is_partial: bool
     """The finder has stopped early, so it may hide further problems."""
+    accepted: int
 
 
 async def survey(spec: JobSpec, settings: Settings) -> Survey:
@@ -40,4 +41,4 @@ async def survey(spec: JobSpec, settings: Settings) -> Survey:
     except UnreadableFinder as error:
         raise BadInput("until", error.reason, error.remedy) from error
     problems = [listed.problem for listed in census.problems]
-    return Survey(problems, list(share_out(census, Demand())), census.is_partial)
+    return Survey(problems, list(share_out(census, Demand())), census.is_partial, census.accepted)

@@ -60,6 +60,14 @@ class RunOptions:
             rich_help_panel=Panel.CAMPAIGN,
         ),
     ] = None
+    groundwork: Annotated[
+        str | None,
+        typer.Option(
+            metavar="GOAL",
+            help="A first task, such as a shared helper. The others wait for it, and see its diff.",
+            rich_help_panel=Panel.CAMPAIGN,
+        ),
+    ] = None
     pilot: Annotated[
         int | None,
         typer.Option(

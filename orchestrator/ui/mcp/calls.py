@@ -51,10 +51,16 @@ class ToolCalls:
             raise ToolError(self._results.error(error)) from error
 
     async def start(
-        self, goals: Sequence[str], until: str | None, budget: float | None, include_uncommitted: bool
+        self,
+        goals: Sequence[str],
+        until: str | None,
+        budget: float | None,
+        include_uncommitted: bool,
+        groundwork: str | None = None,
     ) -> object:
         """Launch a job, without waiting for its fleet."""
-        return self._results.launched(await self._client.launch(goals, until, budget, include_uncommitted))
+        launched = await self._client.launch(goals, until, budget, include_uncommitted, groundwork)
+        return self._results.launched(launched)
 
     async def wait(self, job: str) -> object:
         clock = asyncio.get_running_loop().time
@@ -89,9 +95,10 @@ class ToolCalls:
         )
         return self._results.continued(job_id, is_repeated=is_repeated)
 
-    async def retry(self, wanted: str) -> object:
+    async def retry(self, wanted: str, rule: str = "") -> object:
+        rules = [rule] if rule else []
         return self._results.continued(
-            await self._change(lambda: self._client.retry(wanted), "retry", wanted)
+            await self._change(lambda: self._client.retry(wanted, rules=rules), "retry", wanted, rule)
         )
 
     async def cancel(self, wanted: str, reason: str) -> object:

@@ -51,13 +51,18 @@ class Delegate(AsyncClient):
         self._noted: set[str] = set()
 
     async def launch(
-        self, goals: Sequence[str], until: str | None, budget: float | None, include_uncommitted: bool
+        self,
+        goals: Sequence[str],
+        until: str | None,
+        budget: float | None,
+        include_uncommitted: bool,
+        groundwork: str | None = None,
     ) -> Launched:
         """Check a job, and have another process start it."""
         settings, notes = self._settings, list[str]()
 
         def make() -> tuple[JobSpec, str]:
-            options = JobOptions(until=until, include_uncommitted=include_uncommitted)
+            options = JobOptions(until=until, groundwork=groundwork, include_uncommitted=include_uncommitted)
             spec = make_job(
                 self._directory, goals, options, settings.cache, notes.append, project=self._defaults.read()
             )
@@ -109,11 +114,11 @@ class Delegate(AsyncClient):
             return known or await self.tell(task_or_job, text), bool(known)
 
     @override
-    async def retry(self, task_or_job: str, *, budget: float | None = None) -> str:
+    async def retry(self, task_or_job: str, *, budget: float | None = None, rules: Sequence[str] = ()) -> str:
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
         async with self._continuing, self._control.visit() as visit:
             await self._find_own(visit, task_or_job)
-            return await super().retry(task_or_job, budget=budget)
+            return await super().retry(task_or_job, budget=budget, rules=rules)
 
     @override
     async def cancel(self, task_or_job: str, reason: str = "") -> JobReport:

@@ -98,12 +98,16 @@ def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:
         include_uncommitted: Annotated[
             bool, Field(description="Start from the working tree instead of the last commit.")
         ] = False,
+        groundwork: Annotated[
+            str | None,
+            Field(description="A campaign's first task, such as a shared helper. The others see its diff."),
+        ] = None,
     ) -> str:
         """Start a job, and return its id at once. The same goals on the same commit start no second job.
 
         Agents, check and set-up are those of convoy.toml.
         """
-        return await call(lambda calls: calls.start(goals, until, budget, include_uncommitted))
+        return await call(lambda calls: calls.start(goals, until, budget, include_uncommitted, groundwork))
 
     @tool
     async def tell(id: _JobOrTask, text: str) -> str:
@@ -114,9 +118,12 @@ def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:
         return await call(lambda calls: calls.tell(id, text))
 
     @tool
-    async def retry(id: _JobOrTask) -> str:
+    async def retry(
+        id: _JobOrTask,
+        rule: Annotated[str, Field(description="The user's rule for all agents of a job.")] = "",
+    ) -> str:
         """Continue a job or task that has failed or was stopped, within what is left of the budget."""
-        return await call(lambda calls: calls.retry(id))
+        return await call(lambda calls: calls.retry(id, rule))
 
     @tool
     async def cancel(id: _JobOrTask, reason: str = "") -> str:

@@ -193,6 +193,7 @@ class ToolResults:
             else "not counted yet",
             "usd_for_the_rest": campaign.forecast and round(campaign.forecast.usd, 2),
             "silenced": campaign.silenced_count,
+            "accepted": campaign.accepted,
             "resisting": campaign.resisting,
             "resisted": [
                 self._text(f"{resisted.problem}: {resisted.reason}")

@@ -3,8 +3,10 @@
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.findings import count_silenced
+from codeconvoy.schemas.job.campaign.accepted import why_accepted_may_hide
 from codeconvoy.schemas.job.campaign.finder import finder_of
-from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left, why_unfixed
+from codeconvoy.schemas.job.campaign.memory import why_resisted
+from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left
 from codeconvoy.schemas.job.campaign.tasks import demand_of, why_stopped
 from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.step import Step
@@ -47,11 +49,14 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
             JobStatus.PARTIAL,
             "the finder lists them on the branch, though its run before did not",
         )
+    if status is JobStatus.SUCCEEDED and (hidden := why_accepted_may_hide(step.spec, campaign)):
+        status, reason = JobStatus.PARTIAL, hidden
     retry = step.spec.retry
     earlier = f"silenced in {count_of(retry.silenced, 'place')} before this retry" * bool(retry.silenced)
-    if not campaign.start and not campaign.left:
+    if not campaign.start and not campaign.left and not campaign.accepted:
         return status, "; ".join(filter(None, (reason or "the finder lists no problem", earlier)))
     counts = describe_left(campaign.start, campaign.left)
+    counts += f", besides {campaign.accepted:,} accepted" * bool(campaign.accepted)
     silenced = count_silenced(finding for state in step.tasks.values() for finding in state.weakened)
     parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), earlier, reason)
     status = JobStatus.PARTIAL if status is JobStatus.BUDGET_EXHAUSTED else status
@@ -61,10 +66,10 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
 def _why_left(step: Step) -> str:
     campaign = step.job.campaign
     stopped = why_stopped(step.spec, campaign)
-    first = next((example for example in campaign.examples if example.task_id in step.tasks), None)
+    first = next((example for example in campaign.examples if example.task_id), None)
     if first is None:
         return stopped
-    why = " ".join(why_unfixed(step.tasks[first.task_id]).split())[:MAX_CAUSE_CHARS]
+    why = " ".join(why_resisted(step, first.task_id).split())[:MAX_CAUSE_CHARS]
     return "; ".join(filter(None, (stopped, f"{first.problem.path or first.problem.text}: {why}")))
 
 

@@ -16,11 +16,11 @@ def finder_of(spec: JobSpec) -> Finder:
     )
 
 
-def quota_of(spec: JobSpec, claims: tuple[int, ...] = ()) -> Quota | None:
+def quota_of(spec: JobSpec, claims: tuple[int, ...] = (), *, is_groundwork: bool = False) -> Quota | None:
     """Return what a job's finder requires of a change; None if the job has none."""
     finder = finder_of(spec)
-    return (
-        Quota(finder=finder, claims=claims, forbids_silencing=spec.forbid_silencing)
-        if finder.command
-        else None
+    if not finder.command:
+        return None
+    return Quota(
+        finder=finder, claims=claims, forbids_silencing=spec.forbid_silencing, is_groundwork=is_groundwork
     )

@@ -37,6 +37,10 @@ class OpenShare(Part, frozen=True, kw_only=True):
     attempt: ShareAttempt
     since: int
     """The time of its start, in milliseconds on a clock that stands still while the job is paused."""
+    example_claims: tuple[int, ...] = ()
+    """See `Share.example_claims`."""
+    is_slow: bool = False
+    """It has looked for a common cause for so long that it keeps only its examples."""
 
 
 class Campaign(Part, frozen=True, kw_only=True):
@@ -72,6 +76,14 @@ class Campaign(Part, frozen=True, kw_only=True):
     """The latest values of `Found.stop`. To come back to one of them is no progress."""
     task_ms: int = 0
     """The durations of the ended tasks, added up. No rule of the fold reads it."""
+
+    groundwork: str = ""
+    """The id of the task that lays the groundwork; empty if this job has had none."""
+    pilot_tasks: tuple[str, ...] = ()
+    accepted: int = 0
+    """The number of problems that the latest count leaves out, because users have accepted them."""
+    stops_early: bool = False
+    """The finder has stopped early in that count, perhaps at one of those."""
 
     @property
     def start(self) -> int:

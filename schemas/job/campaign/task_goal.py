@@ -1,10 +1,19 @@
 """Words the goal of a campaign's task. Its first line is also the title of the task's commit."""
 
+from collections.abc import Sequence
+
 from codeconvoy.schemas.campaign_records import Share
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.schemas.results import Result, Worked
+
+GROUNDWORK_PROBLEMS = 10
+_OPEN_CAUSE = (
+    "Another agent is looking for a common cause of such problems, so fix yours where they are, and leave "
+    "shared code and settings to that agent."
+)
 
 
 def count_of(number: int, noun: str = "problem") -> str:
@@ -27,8 +36,24 @@ def title_of(share: Share) -> str:
     return f"Fix {count_of(len(share.problems))}{place}{more}"
 
 
-def goal_of(spec: JobSpec, share: Share, earlier: TaskState | None) -> str:
-    """Return the goal of a share's task. `earlier` is the task that has failed on its problems."""
+def groundwork_goal(spec: JobSpec, problems: Sequence[Problem], count: int) -> str:
+    """Return the goal of the first task. `problems` are the first of `count`."""
+    purpose = (
+        "This is the groundwork for other agents, who wait for it and will be shown your diff. Then they "
+        f"fix the problems that `{spec.until}` reports, towards this goal:\n{spec.goal.strip()}"
+    )
+    some = [f"- {problem}" for problem in problems[:GROUNDWORK_PROBLEMS]]
+    listed = "\n".join((f"It now reports {count_of(count)}, such as:", *some)) if some else ""
+    limits = (
+        "Do only the groundwork. It needs to fix no problem and may reveal new ones, but that command must "
+        "still run to its end. Don't suppress problems. If you can't do the groundwork, say why, and don't "
+        "claim that there is nothing to do: the others would start without it."
+    )
+    return "\n\n".join(filter(None, (spec.groundwork.strip(), purpose, listed, limits)))
+
+
+def goal_of(spec: JobSpec, share: Share, failure: str) -> str:
+    """Return the goal of a share's task. `failure` is the reason why a task has failed on its problems."""
     if share.equal:
         heading = (
             f"`{spec.until}` reports one message {share.equal:,} times, which may have one cause. If so, fix "
@@ -37,10 +62,15 @@ def goal_of(spec: JobSpec, share: Share, earlier: TaskState | None) -> str:
     else:
         heading = f"Fix these problems, which `{spec.until}` reports:"
     listed = "\n".join((heading, *(f"- {problem}" for problem in share.problems)))
-    failure = f"An earlier attempt has failed: {why_unfixed(earlier)[:MAX_CAUSE_CHARS]}" if earlier else ""
-    return "\n\n".join(filter(None, (title_of(share), spec.goal.strip(), listed, failure)))
+    failure = f"An earlier attempt has failed: {failure[:MAX_CAUSE_CHARS]}" if failure else ""
+    cause = _OPEN_CAUSE if share.has_open_cause else ""
+    return "\n\n".join(filter(None, (title_of(share), spec.goal.strip(), listed, cause, failure)))
 
 
 def why_unfixed(state: TaskState) -> str:
-    answer = state.result.summary.strip() if isinstance(state.result, Worked) else ""
-    return state.reason or ("its agent changed nothing" + (f", and said: {answer}" if answer else ""))
+    return state.reason or why_unchanged(state.result)
+
+
+def why_unchanged(result: Result | None) -> str:
+    answer = result.summary.strip() if isinstance(result, Worked) else ""
+    return "its agent changed nothing" + (f", and said: {answer}" if answer else "")

@@ -11,6 +11,13 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.campaign_records import Demand, Share, ShareAttempt
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.campaign.finder import finder_of
+from codeconvoy.schemas.job.campaign.groundwork import (
+    awaits_groundwork,
+    groundwork_work,
+    guided_work,
+    why_no_groundwork,
+)
+from codeconvoy.schemas.job.campaign.memory import why_resisted
 from codeconvoy.schemas.job.campaign.progress import (
     Campaign,
     CountPoint,
@@ -19,14 +26,14 @@ from codeconvoy.schemas.job.campaign.progress import (
     agents_of,
     with_point,
 )
-from codeconvoy.schemas.job.campaign.task_goal import count_of, goal_of
+from codeconvoy.schemas.job.campaign.task_goal import count_of, goal_of, groundwork_goal
 from codeconvoy.schemas.job.stages import GOAL
-from codeconvoy.schemas.job.state import RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Found
-from codeconvoy.schemas.tasks import EditWork, FindWork
+from codeconvoy.schemas.tasks import FindWork
 
 MAX_TASKS = 20_000
 """Tasks of one campaign. Larger campaigns get larger tasks, so this suffices for `MAX_PROBLEMS`."""
@@ -37,13 +44,18 @@ IDLE_TASKS = 20
 REMEMBERED_STOPS = 100
 MIN_ATTEMPTS, MAX_ATTEMPTS = 2, 3
 """Tasks that may fail on one problem. Within these bounds, each of the campaign's roles gets a turn."""
+CAUSE_SECONDS = 55
+"""The time for which problems wait for the task that looks for their cause: just under a heartbeat."""
 _WITHOUT_AGENT = (TaskStatus.QUEUED, TaskStatus.HELD, TaskStatus.HUMAN, TaskStatus.ASKING)
 
 
 def begin_campaign(step: Step) -> None:
-    campaign = step.job.campaign
+    retry = step.spec.retry
+    failed = tuple(ShareAttempt(task_id=task.task_id, keys=task.keys) for task in retry.failed)
+    campaign = step.job.campaign.updated(failed=failed, causes=retry.causes)
     if step.spec.pilot and campaign.pilot is Pilot.NONE:
-        step.change(campaign=campaign.updated(pilot=Pilot.RUNNING))
+        campaign = campaign.updated(pilot=Pilot.RUNNING)
+    step.change(campaign=campaign)
     _ask_finder(step, _free_agents(step))
 
 
@@ -56,15 +68,44 @@ def run_campaign(step: Step) -> None:
     ):
         return
     _note_ended(step)
-    campaign = step.job.campaign
-    if campaign.finding:
+    if step.job.campaign.finding or step.job.ends_as is not None:
         return
+    _release_slow_causes(step)
+    campaign = step.job.campaign
     is_outdated = (campaign.seen_ended, campaign.seen_changes) != (campaign.ended, step.tally.changes)
     if is_outdated or (campaign.has_more and _free_agents(step)):
         _ask_finder(step, _free_agents(step))
     elif _is_pilot_over(step):
         step.change(campaign=campaign.updated(pilot=Pilot.WAITING))
         step.restart_deadline()
+
+
+def has_slow_cause(job: JobState, now: int) -> bool:
+    """Return whether problems have waited long enough for a cause, so that a heartbeat has an effect."""
+    return any(_is_overdue(job, share, now) for share in job.campaign.open)
+
+
+def _is_overdue(job: JobState, share: OpenShare, now: int) -> bool:
+    is_late = now - job.pauses.total_ms - share.since >= 1000 * CAUSE_SECONDS
+    return bool(share.example_claims) and not share.is_slow and is_late and job.ends_as is None
+
+
+def _release_slow_causes(step: Step) -> None:
+    job, now = step.job, step.timestamp
+    if has_slow_cause(job, now):
+        shares = (
+            share.updated(is_slow=True) if _is_overdue(job, share, now) else share
+            for share in job.campaign.open
+        )
+        step.change(campaign=job.campaign.updated(open=tuple(shares), has_more=True))
+
+
+def has_given_up(step: Step, state: TaskState) -> bool:
+    """Return whether the agent of a task that lands no edits has left its problems as they are."""
+    quota = state.task.terms.quota
+    # The gate drops the edits of a queued proposal if others have fixed its problems.
+    is_empty = not state.changed and state.queued is None
+    return step.job.switches.guides_campaign and is_empty and quota is not None and bool(quota.claims)
 
 
 def approve_pilot(step: Step) -> None:
@@ -95,6 +136,8 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             curve=with_point(campaign.curve, CountPoint(step.timestamp, found.count)),
             examples=found.examples,
             resisting=found.resisting,
+            accepted=found.accepted,
+            stops_early=bool(found.stop and found.accepted),
             # A worker that reports more work and hands out none would be asked for ever.
             has_more=found.has_more and bool(found.shares or not work.demand.tasks),
             failed=tuple(attempt for attempt in campaign.failed if attempt.task_id not in settled),
@@ -103,6 +146,8 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
         )
     )
     if step.job.ends_as is None and not why_stopped(step.spec, step.job.campaign):
+        if step.spec.groundwork and not campaign.curve and not found.has_groundwork:
+            _start_groundwork(step, found)
         for share in found.shares[: work.demand.tasks]:
             _start_task(step, share)
 
@@ -128,11 +173,14 @@ def _free_agents(step: Step) -> int:
     spec, campaign, agents = step.spec, step.job.campaign, agents_of(step.spec)
     if why_stopped(spec, campaign) or sum(len(share.attempt.keys) for share in campaign.open) >= MAX_KEYS:
         return 0
+    if awaits_groundwork(step):
+        return 0
     statuses = [step.tasks[share.attempt.task_id].status for share in campaign.open]
     working = sum(status not in _WITHOUT_AGENT for status in statuses)
     # Tasks that wait for the gate grow stale, so they are limited too. A single agent builds on its own work.
     most_open = 2 * agents if agents > 1 else 1
-    most_started = spec.pilot if campaign.pilot in (Pilot.RUNNING, Pilot.WAITING) else MAX_TASKS
+    is_piloted = campaign.pilot in (Pilot.RUNNING, Pilot.WAITING)
+    most_started = spec.pilot + bool(campaign.groundwork) if is_piloted else MAX_TASKS
     return max(0, min(agents - working, most_open - len(statuses), most_started - campaign.started))
 
 
@@ -142,15 +190,21 @@ def _ask_finder(step: Step, tasks: int) -> None:
     step.change(
         campaign=campaign.updated(finding=task_id, seen_ended=campaign.ended, seen_changes=step.tally.changes)
     )
-    step.send_to_service(task_id, FindWork(finder=finder_of(step.spec), demand=demand_of(step, tasks)))
+    earlier = step.spec.retry.example if step.spec.groundwork and not campaign.curve else None
+    work = FindWork(finder=finder_of(step.spec), demand=demand_of(step, tasks), groundwork=earlier)
+    step.send_to_service(task_id, work)
 
 
 def demand_of(step: Step, tasks: int) -> Demand:
-    campaign = step.job.campaign
-    quotas = (step.tasks[share.attempt.task_id].task.terms.quota for share in campaign.open)
+    campaign, claims, slow_causes = step.job.campaign, list[int](), list[int]()
+    for share in campaign.open:
+        if (quota := step.tasks[share.attempt.task_id].task.terms.quota) is not None:
+            claims += share.example_claims if share.is_slow else quota.claims
+            slow_causes += quota.claims if share.is_slow else ()
     return Demand(
         tasks=tasks,
-        claims=tuple(claim for quota in quotas if quota is not None for claim in quota.claims),
+        claims=tuple(claims),
+        slow_causes=tuple(slow_causes),
         failed=campaign.failed,
         max_attempts=min(MAX_ATTEMPTS, max(MIN_ATTEMPTS, len(step.spec.pipeline.generate))),
         causes=campaign.causes,
@@ -158,24 +212,43 @@ def demand_of(step: Step, tasks: int) -> Demand:
     )
 
 
+def _start_groundwork(step: Step, found: Found) -> None:
+    role = step.spec.pipeline.generate[0]
+    task_id, unit_id = _open_task(step, role, Share(problems=(), claims=()))
+    goal = groundwork_goal(step.spec, [example.problem for example in found.examples], found.count)
+    step.send(task_id, role, "", groundwork_work(step), unit=unit_id, goal=goal, is_groundwork=True)
+    step.change(campaign=step.job.campaign.updated(groundwork=task_id))
+
+
 def _start_task(step: Step, share: Share) -> None:
     spec, campaign, earlier = step.spec, step.job.campaign, step.tasks.get(share.follows)
     roles, turn = spec.pipeline.generate, campaign.started
     if earlier is not None and earlier.task.role in roles:
         turn = roles.index(earlier.task.role) + 1
-    role, unit_id = roles[turn % len(roles)], f"{GOAL} {campaign.started + 1}"
+    role = roles[turn % len(roles)]
+    task_id, unit_id = _open_task(step, role, share)
+    goal = goal_of(spec, share, why_resisted(step, share.follows))
+    step.send(task_id, role, "", guided_work(step), unit=unit_id, goal=goal, claims=share.claims)
+    if step.job.switches.guides_campaign and len(campaign.pilot_tasks) < spec.pilot:
+        step.change(campaign=step.job.campaign.updated(pilot_tasks=(*campaign.pilot_tasks, task_id)))
+
+
+def _open_task(step: Step, role: str, share: Share) -> tuple[str, str]:
+    """Record a task that is about to be sent. Return its id, and that of its unit."""
+    campaign = step.job.campaign
+    unit_id = f"{GOAL} {campaign.started + 1}"
     task_id = ids.task_id(step.job.job_id, "edit", role, unit_id)
-    goal = goal_of(spec, share, earlier)
-    step.send(task_id, role, "", EditWork(prepare=spec.prepare), unit=unit_id, goal=goal, claims=share.claims)
     step.put_unit(Unit(unit_id=unit_id, path="", stage=Stage.GENERATE, authors=(task_id,), tasks=(task_id,)))
     attempt = ShareAttempt(task_id=task_id, keys=share.keys, number=share.attempt)
+    opened = OpenShare(attempt=attempt, since=_running_time(step), example_claims=share.example_claims)
     step.change(
         campaign=campaign.updated(
-            open=(*campaign.open, OpenShare(attempt=attempt, since=_running_time(step))),
+            open=(*campaign.open, opened),
             causes=campaign.causes + (share.claims if share.equal else ()),
             started=campaign.started + 1,
         )
     )
+    return task_id, unit_id
 
 
 def _note_ended(step: Step) -> None:
@@ -184,6 +257,8 @@ def _note_ended(step: Step) -> None:
         state, campaign = step.tasks[share.attempt.task_id], step.job.campaign
         if step.units[state.unit].stage.ended:
             step.put_task(without_claims(state))
+            if state.task.task_id == campaign.groundwork and (reason := why_no_groundwork(state)):
+                step.ends(JobStatus.FAILED, reason)
             has_failed = not state.changed and bool(share.attempt.keys)
             # Another task with the same problems would undo a stop.
             attempt = replace(share.attempt, number=MAX_ATTEMPTS) if state.is_stopped else share.attempt

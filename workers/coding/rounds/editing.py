@@ -44,6 +44,7 @@ from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.example_message import example_message
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
@@ -53,6 +54,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.agents.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of
+from codeconvoy.workers.tasks.checks.finder.examples import read_example
 from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
@@ -163,6 +165,9 @@ class EditRound:
         description = messages.first_message(self.task, self._work, self.tools.instructions)
         if self._may_ask:
             description += f"\n{messages.QUESTIONS}"
+        if (example := self._work.example) is not None:
+            diffs = await read_example(self.tools.checkouts.files, example)
+            description = f"{description}\n\n{example_message(example, diffs)}".rstrip()
         if draft is None:
             landed = await self._landed_since(self.others.began)
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task), landed)))

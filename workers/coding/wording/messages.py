@@ -62,7 +62,7 @@ def protection_notice(task: Task) -> str:
 
 
 def campaign_notice(task: Task) -> str:
-    if (quota := task.terms.quota) is None:
+    if (quota := task.terms.quota) is None or quota.is_groundwork:
         return ""
     consequence = "never lands" if quota.forbids_silencing else "is sent back, and reported to the user"
     owed = "it fixes at least one of yours, and " if quota.claims else ""

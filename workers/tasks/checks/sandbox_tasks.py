@@ -14,6 +14,8 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+import msgspec
+
 from codeconvoy.schemas.errors import AgentError, UnreadableFinder
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Checked, Result, Tested
@@ -31,6 +33,7 @@ from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.finder.examples import holds_example
 from codeconvoy.workers.tasks.checks.finder.runner import Finders
 from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
@@ -139,6 +142,8 @@ class SandboxTasks:
             except UnreadableFinder as error:
                 raise AgentError(f"the finder failed: {error}", retryable=True) from error
         result = await asyncio.to_thread(answer_demand, census, work.demand, tree.number)
+        if work.groundwork is not None and await holds_example(self._files, work.groundwork, tree):
+            result = msgspec.structs.replace(result, has_groundwork=True)
         return self.propose(task, head, result)
 
     def _commands(self, task: Task, log: CommandLog) -> SnapshotCommands:

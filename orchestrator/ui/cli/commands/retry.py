@@ -28,6 +28,10 @@ def retry_job(
             help="The most that the remaining work may cost; 0: no limit. Default: the job's budget again.",
         ),
     ] = None,
+    rule: Annotated[
+        list[str] | None,
+        typer.Option(metavar="TEXT", help="A rule for all agents of the job. Can be repeated."),
+    ] = None,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
 ) -> None:
@@ -39,10 +43,12 @@ def retry_job(
     ```sh
     convoy retry
     convoy retry 5f0c --budget 10
+    convoy retry 5f0c --rule "Keep the public signatures"
     convoy retry 8680e1d2
     ```
     """
-    with terminal_control().steer_attended(lambda steering: steering.retry(job, budget)) as outcome:
+    rules = rule or ()
+    with terminal_control().steer_attended(lambda steering: steering.retry(job, budget, rules)) as outcome:
         continuation, needs_workers = outcome
         job_id, state = continuation.job_id, continuation.state
         if continuation.job.ended and not needs_workers:

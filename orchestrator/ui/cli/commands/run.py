@@ -11,7 +11,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.options import read_job
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.fleet.wording import counted, plain
+from codeconvoy.orchestrator.fleet.wording import counted, plain, short_line
 from codeconvoy.orchestrator.ui.cli.arguments import UncommittedOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -148,15 +148,18 @@ def _show_survey(job_preview: Preview, output: Output) -> None:
             for share in surveyed.shares
         ]
         values = {"repository": spec.repository, "commit": job_preview.commit, "workspace": spec.workspace}
-        print_json(
-            {**values, "problems": surveyed.problems, "is_partial": surveyed.is_partial, "tasks": tasks}
-        )
+        counts = {"problems": surveyed.problems, "accepted": surveyed.accepted}
+        print_json({**values, **counts, "is_partial": surveyed.is_partial, "tasks": tasks})
         return
     console, files = stdout(), {problem.path for problem in surveyed.problems}
     console.print(plain(f"repository  {spec.repository} at {job_preview.commit[:12]}"))
     hidden = "; the finder has stopped early, and may hide more" if surveyed.is_partial else ""
     console.print(f"problems    {len(surveyed.problems):,}, in {counted(len(files), 'file')}{hidden}")
     _show_some(console, [plain(str(problem)) for problem in surveyed.problems])
+    if surveyed.accepted:
+        console.print(f"accepted    {surveyed.accepted:,} more")
+    if spec.groundwork:
+        console.print(f"groundwork  {short_line(spec.groundwork)}")
     has_equal = any(share.equal for share in surveyed.shares)
     later = "; more if equal messages have no common cause" if has_equal else ""
     console.print(f"tasks       {len(surveyed.shares):,}, by {', '.join(spec.pipeline.generate)}{later}")

@@ -7,6 +7,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain, sho
 from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.cost import cents
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left
 
@@ -31,6 +32,8 @@ def outlook(campaign: CampaignView) -> list[str]:
         parts.append(f"{campaign.resisting:,} resisting")
     if silenced := campaign.silenced_count:
         parts.append(f"{silenced:,} silenced")
+    if campaign.accepted:
+        parts.append(f"{campaign.accepted:,} accepted")
     return parts
 
 
@@ -42,9 +45,11 @@ def campaign_summary(campaign: CampaignView, job_id: str) -> Iterator[tuple[str,
         campaign.resisted[:SHOWN], lambda resisted: (resisted.task_id, resisted.reason)
     ):
         yield "resisted", f"in task {task_id[:SHORT_ID]}: {short_line(reason)}"
-        yield from (("", plain(str(resisted.problem))) for resisted in same)
+        yield from (("", plain(resisted.accept)) for resisted in same)
     if (more := campaign.resisting - min(SHOWN, len(campaign.resisted))) > 0:
         yield "", plain(f"and {more:,} more, which `{campaign.finder}` lists on the branch")
+    if campaign.resisted:
+        yield "accept", f"for a false positive, commit its line from above in {ACCEPTED_FILE}, and retry"
     if campaign.silenced:
         yield "silenced", f"in {count_of(campaign.silenced_count, 'place')}, instead of a fix"
         findings = [silenced.finding for silenced in campaign.silenced[:SHOWN]]

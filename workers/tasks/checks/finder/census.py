@@ -29,7 +29,9 @@ class Counted(NamedTuple):
 class Census:
     """A listing that can be compared with that of another tree."""
 
-    def __init__(self, listing: ProblemList) -> None:
+    def __init__(self, listing: ProblemList, accepted: int = 0) -> None:
+        self.accepted = accepted
+        """The number of problems that users have accepted, and that the listing therefore lacks."""
         self.is_partial, self.may_be_chain = listing.is_partial, listing.may_be_chain
         self.problems: list[Counted] = []
         """The problems, sorted by path and line."""

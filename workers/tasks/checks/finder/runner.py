@@ -3,16 +3,17 @@
 import asyncio
 import os
 from collections.abc import Hashable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 import msgspec
 from cachetools import LRUCache
 from typing_extensions import override
 
-from codeconvoy.schemas.campaign_records import MAX_PROBLEMS, Finder
+from codeconvoy.schemas.campaign_records import ACCEPTED_FILE, MAX_PROBLEMS, Finder
 from codeconvoy.schemas.errors import Unavailable, UnreadableFinder
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.job.campaign.accepted import split_accepted
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
@@ -143,4 +144,7 @@ def _census_of(run: FinderRun, tree: SnapshotTree) -> Census:
     if len(listing.problems) > MAX_PROBLEMS:
         reason = f"it lists {len(listing.problems):,} problems, more than {MAX_PROBLEMS:,}"
         raise UnreadableFinder(reason, _NARROW)
-    return Census(listing)
+    entry = tree.files.get(ACCEPTED_FILE)
+    content = tree.contents.read(entry.blob).decode("utf-8-sig", errors="replace") if entry else ""
+    problems, accepted = split_accepted(listing.problems, content)
+    return Census(replace(listing, problems=problems), accepted)

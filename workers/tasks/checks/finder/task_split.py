@@ -2,7 +2,8 @@
 
 1. Many equal messages in several files come first, as one task, since they may have one cause.
 2. The other problems go by file: small neighbours together, and a large file in parts.
-3. Problems on which a task has failed come last, each file alone, until their attempts are used up.
+3. Problems on which a task has failed follow, each file alone, until their attempts are used up.
+4. Problems whose cause a slow task is still looking for come last, since it may yet fix them.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -11,6 +12,7 @@ from itertools import chain, groupby, islice
 from math import ceil
 
 import msgspec
+from msgspec.structs import replace
 
 from codeconvoy.schemas.campaign_records import Demand, LeftProblem, Share, ShareAttempt
 from codeconvoy.schemas.results import Found
@@ -49,6 +51,7 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
         stop=census.digest if census.is_partial else 0,
         has_more=next(remaining, None) is not None,
         resisting=len(resisting),
+        accepted=census.accepted,
         examples=tuple(
             LeftProblem(problem=problem, task_id=task_id)
             for problem, task_id in islice(chain(resisting, others), MAX_EXAMPLES)
@@ -68,16 +71,34 @@ def share_out(census: Census, demand: Demand) -> Iterator[Share]:
     claims, failed = set(demand.claims), _latest_attempts(demand)
     for equal in _common_messages(census, demand, failed):
         claims.add(equal[0].message)
-        examples = tuple(listed.problem for listed in equal[:size])
-        yield Share(problems=examples, claims=(equal[0].message,), equal=len(equal))
-    free = [listed for listed in census.problems if not listed.is_claimed(claims)]
+        examples = _share_of(equal[:size])
+        yield Share(
+            problems=examples.problems,
+            claims=(equal[0].message,),
+            equal=len(equal),
+            example_claims=examples.claims,
+        )
+    free, slow = (
+        [listed for listed in census.problems if not listed.is_claimed(claims)],
+        set(demand.slow_causes),
+    )
+    yield from _share_by_file([listed for listed in free if listed.message not in slow], demand, size)
+    for share in _share_by_file([listed for listed in free if listed.message in slow], demand, size):
+        yield replace(share, has_open_cause=True)
+
+
+def _share_by_file(free: Sequence[Counted], demand: Demand, size: int) -> Iterator[Share]:
+    failed = _latest_attempts(demand)
     # Neighbours tend to be equally hard and to conflict, so tasks start in the order of their digests.
     groups = _by_file((listed for listed in free if listed.key not in failed), size)
     yield from map(_share_of, sorted(groups, key=lambda group: group[0].key))
     again = (
         listed for listed in free if listed.key in failed and failed[listed.key].number < demand.max_attempts
     )
-    for (_, attempt), same in groupby(again, lambda listed: (listed.problem.path, failed[listed.key])):
+    # The oldest failure comes first, or each retry of a campaign that gives up would try the same problems.
+    ages = {attempt.task_id: age for age, attempt in enumerate(demand.failed)}
+    oldest = sorted(again, key=lambda listed: ages[failed[listed.key].task_id])
+    for (_, attempt), same in groupby(oldest, lambda listed: (listed.problem.path, failed[listed.key])):
         for part in _parts(list(same), size):
             yield _share_of(part, attempt)
 

@@ -20,6 +20,7 @@ class ClaimedChange(NamedTuple):
     """The files that it changes."""
     written: Collection[tuple[str, int]] = ()
     """The paths and numbers of the lines that it has written."""
+    is_groundwork: bool = False
 
 
 class Miss(NamedTuple):
@@ -43,6 +44,8 @@ def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss |
         return Miss(_HIDES, stops)
     if _stops_finder(before, after, fixed, new, change):
         return Miss(_HIDES, new)
+    if change.is_groundwork:
+        return None
     own = [listed.problem for listed in before.problems if listed.is_claimed(change.claims)]
     if change.claims and not own and not before.is_partial:
         is_useful = len(after) < len(before)

@@ -126,7 +126,8 @@ class QuotaRule:
 
 def _change_of(item: Stacked) -> ClaimedChange:
     quota = item.proposed.terms.quota
-    return ClaimedChange(frozenset(quota.claims if quota else ()), {path for path, _, _ in item.changed})
+    change = ClaimedChange(frozenset(quota.claims if quota else ()), {path for path, _, _ in item.changed})
+    return change._replace(is_groundwork=quota is not None and quota.is_groundwork)
 
 
 def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> set[tuple[str, int]]:

@@ -1,0 +1,65 @@
+"""A campaign's groundwork: a first task for which all others wait. Its changes are their example."""
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.campaign_records import Example
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.messages import TaskAnswer
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import EditWork
+
+
+def awaits_groundwork(step: Step) -> bool:
+    """Return whether no other task may start. The first count shows whether an earlier job has laid it."""
+    campaign = step.job.campaign
+    is_open = any(share.attempt.task_id == campaign.groundwork for share in campaign.open)
+    return bool(step.spec.groundwork) and (is_open or not campaign.curve)
+
+
+def why_no_groundwork(state: TaskState) -> str:
+    """Return why the ended task of the groundwork ends its job; empty if the others can build on it."""
+    if state.changed or state.status is TaskStatus.DONE:
+        return ""
+    return f"no other task was started, because the groundwork has failed: {state.reason}"
+
+
+def groundwork_work(step: Step) -> EditWork:
+    """Return the work of the first task, which continues the draft that an earlier job has left."""
+    earlier = step.spec.retry.example
+    drafts = earlier.tasks if earlier is not None and not earlier.until else ()
+    return EditWork(prepare=step.spec.prepare, continues=drafts)
+
+
+def guided_work(step: Step) -> EditWork:
+    """Return the work of any other task, with the example, and with what the groundwork's agent has said."""
+    state, example = step.tasks.get(step.job.campaign.groundwork), example_of(step.job, step)
+    text = state.result.summary if state is not None and isinstance(state.result, Worked) else ""
+    return EditWork(
+        prepare=step.spec.prepare,
+        answers=(TaskAnswer(task="groundwork", text=text[:MAX_REASON_CHARS]),) if text else (),
+        example=example if example is not None and example.until else None,
+    )
+
+
+def example_of(job: JobState, current: JobState | Step) -> Example | None:
+    """Return the example of a campaign, whose tasks are as in `current`."""
+    assert job.spec is not None, "a campaign has a spec"
+    campaign, earlier = job.campaign, job.spec.retry.example
+    if campaign.groundwork:
+        states = [current.tasks[campaign.groundwork]]
+    else:
+        pilot = () if job.spec.groundwork else (current.tasks[task_id] for task_id in campaign.pilot_tasks)
+        # Agents would copy a suppression, too.
+        states = [state for state in pilot if state.changed and not state.weakened]
+    if not states:
+        return earlier
+    last = max(states, key=lambda state: state.change).task
+    example = Example(
+        workspace=last.workspace,
+        tasks=tuple(task_id for state in states for task_id in (state.task.task_id, *state.task.continues)),
+        since=job.since if last.workspace == job.spec.workspace else 0,  # a follow-up may have another
+        is_groundwork=bool(campaign.groundwork),
+    )
+    return replace(example, until=max((state.change for state in states if state.changed), default=0))

@@ -1,0 +1,34 @@
+"""Shows a campaign's agent the diff of the groundwork, or of the pilot."""
+
+from collections.abc import Sequence
+
+from codeconvoy.schemas.campaign_records import Example
+from codeconvoy.workers.agents.prompt_parts import fenced
+from codeconvoy.workers.coding.wording.messages import listed
+
+MAX_DIFF_CHARS = 16_000
+_GROUNDWORK = (
+    "Build on the groundwork for your task, which is in the project already: use what it provides instead "
+    "of writing your own, and follow its example."
+)
+_PILOT = (
+    "Earlier agents have fixed other problems as shown below. Follow their example and reuse what they have "
+    "added, unless a rule from the user says otherwise."
+)
+
+
+def example_message(example: Example, diffs: Sequence[tuple[str, str]]) -> str:
+    """Quote the diffs of as many files as fit, and name the others. `diffs` come with their paths."""
+    shown, left_out, room = list[str](), dict[str, None](), MAX_DIFF_CHARS
+    for path, diff in diffs:
+        if 0 < len(diff) <= room:
+            shown.append(diff)
+            room -= len(diff)
+        else:
+            left_out[path] = None
+    parts = (
+        _GROUNDWORK if example.is_groundwork else _PILOT,
+        fenced("The diff:", "".join(shown)) if shown else "",
+        f"Changes of these files are too long to show here: {listed(tuple(left_out))}" if left_out else "",
+    )
+    return "\n".join(filter(None, parts)) if diffs else ""

@@ -3,6 +3,10 @@
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.leftovers import Leftovers
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobSubmitted
 from codeconvoy.schemas.job_spec import Pipeline
 from codeconvoy.schemas.problems import Problem
@@ -11,7 +15,7 @@ from codeconvoy.schemas.tasks import CheckWork, EditWork, FindWork, ImportWork, 
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
 from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
-from tests.support.worlds.job_world import JobWorld, spec
+from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 
 def problems_in(files: int, each: int) -> list[Problem]:
@@ -32,13 +36,19 @@ class CampaignWorld(JobWorld):
 
     limit: int | None = None
     """The finder stops after so many problems."""
+    accepted = 0
+    keeps_groundwork = True
+    """The groundwork that an earlier job has landed is still on the branch."""
 
-    def __init__(self, problems: Iterable[Problem], roles: tuple[str, ...] = ("a",), **fields: Any) -> None:
+    def __init__(
+        self, problems: Iterable[Problem], roles: tuple[str, ...] = ("a",), job_id: str = JOB, **fields: Any
+    ) -> None:
         super().__init__()
+        self.state = JobState(job_id=job_id)
         self.problems = list(problems)
         pipeline = Pipeline(generate=roles, review=(), test=())
-        campaign = spec(files=(), until="lint", pipeline=pipeline, **fields)
-        self.say(JobSubmitted(spec=campaign, may_use_gate=True))
+        campaign = spec(files=(), pipeline=pipeline, **{"until": "lint", **fields})
+        self.say(JobSubmitted(spec=campaign, may_use_gate=True, has_pauses=True, guides_campaign=True))
         self.answer(self.one(ImportWork)[0], result=Imported(commit="c0ffee", files=(), has_gate=True))
 
     @property
@@ -54,7 +64,9 @@ class CampaignWorld(JobWorld):
     def finds(self) -> None:
         task, work = self.one(FindWork)
         listed = census_of(self.problems[: self.limit], is_partial=bool(self.limit and self.problems))
-        self.answer(task, result=answer_demand(listed, work.demand, self.changes))
+        found = answer_demand(listed, work.demand, self.changes)
+        is_there = self.keeps_groundwork and work.groundwork is not None and work.groundwork.until > 0
+        self.answer(task, result=replace(found, accepted=self.accepted, has_groundwork=is_there))
 
     def serve(self) -> None:
         """Answer all tasks but those of agents."""
@@ -76,3 +88,12 @@ class CampaignWorld(JobWorld):
             self.serve()
         self.closes()
         self.serve()
+
+    def retried(self) -> "CampaignWorld":
+        """Return the job that `convoy retry` makes of this ended one."""
+        planned = Leftovers(self.state, self.state.spec, {}, (), ()).plan()
+        names = ("until", "groundwork", "pilot", "parallel", "retry")
+        fields = {name: getattr(planned, name) for name in names}
+        return CampaignWorld(
+            self.problems, planned.pipeline.generate, job_id=f"{self.state.job_id}+", **fields
+        )

@@ -24,6 +24,8 @@ def test_a_campaign_needs_only_its_agents_and_keeps_a_deadline_that_it_names():
         ({"until": "x" * 4_001}, "until"),
         ({"files": ["*.py"]}, "files"),
         ({"gate": False}, "gate"),
+        ({"groundwork": " "}, "groundwork"),
+        ({"until": "", "files": ["*.py"], "groundwork": "Add a helper"}, "groundwork"),
         ({"pilot": -1}, "pilot"),
         ({"pipeline": {}}, "pipeline.generate[0]"),
         ({"pipeline": {"generate": []}}, "pipeline.generate"),

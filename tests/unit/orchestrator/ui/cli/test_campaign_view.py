@@ -38,3 +38,4 @@ def test_the_summary_names_what_has_resisted_and_keeps_a_finders_text_inert():
         "problems 12 of 12 problems left, 12 resisting" in text and "and 2 more, which `lint` lists" in text
     )
     assert text.count("odd") == 10 and "\x1b" not in text
+    assert "accept for a false positive, commit its line from above in convoy-accepted.txt" in text

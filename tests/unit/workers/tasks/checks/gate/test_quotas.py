@@ -136,3 +136,11 @@ def test_problems_that_a_fix_uncovers_in_its_file_are_not_its_own(content, blame
     world.fix("a", {"a": content})
     world.drain()
     assert world.blamed() == blamed
+
+
+@pytest.mark.parametrize(("content", "lands"), [(b"old old", True), (b"crash", False)])
+def test_groundwork_may_raise_the_count_but_not_break_the_finder(content, lands):
+    world = Campaign({"a": b"old"})
+    world.queue("first", {"helper": content}, quota=Quota(finder=Finder(command="lint"), is_groundwork=True))
+    world.drain()
+    assert ("helper" in world.holds()) == lands

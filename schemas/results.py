@@ -227,6 +227,10 @@ class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """A digest of the problems if the finder has stopped early, so that their number says little; else 0."""
     own_total: int | None = None
     """The total that the finder has printed, if it differs from `count`."""
+    accepted: int = 0
+    """The number of problems that users have accepted. `count` leaves them out."""
+    has_groundwork: bool = False
+    """The snapshot holds `FindWork.groundwork`."""
 
 
 Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published | Asked | Found

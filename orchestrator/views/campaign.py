@@ -5,9 +5,11 @@ from dataclasses import dataclass
 from math import ceil
 
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
+from codeconvoy.schemas.job.campaign.accepted import accepting_line
+from codeconvoy.schemas.job.campaign.memory import why_resisted
 from codeconvoy.schemas.job.campaign.finder import campaign_warnings
 from codeconvoy.schemas.job.campaign.progress import CountPoint, Miscount, Pilot, agents_of
-from codeconvoy.schemas.job.campaign.task_goal import describe_left, why_unfixed
+from codeconvoy.schemas.job.campaign.task_goal import describe_left
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.problems import Problem
@@ -27,7 +29,10 @@ class Resisted:
 
     problem: Problem
     task_id: str
+    """The task may be one of an earlier job."""
     reason: str
+    accept: str = ""
+    """The line that accepts the problem as a false positive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +62,8 @@ class CampaignView:
     resisted: Sequence[Resisted]
     """The first of those."""
     silenced: Sequence[Silenced]
+    accepted: int = 0
+    """The number of problems that users have accepted. No other count includes them."""
     revealed: int = 0
     """The sum of the count's rises."""
     warnings: Sequence[str] = ()
@@ -107,10 +114,13 @@ def campaign_of(job: JobState) -> CampaignView | None:
         resisting=campaign.resisting,
         miscount=campaign.miscount,
         resisted=[
-            Resisted(example.problem, example.task_id, why_unfixed(job.tasks[example.task_id]))
-            for example in campaign.examples
-            if example.task_id in job.tasks
+            Resisted(
+                left.problem, left.task_id, why_resisted(job, left.task_id), accepting_line(left.problem)
+            )
+            for left in campaign.examples
+            if left.task_id
         ],
+        accepted=campaign.accepted,
         silenced=[
             Silenced(task_id, finding)
             for task_id, state in job.tasks.items()

@@ -43,6 +43,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """Only as many goals work at once as the budget is likely to pay for."""
     allows_rise: bool = False
     """A campaign's progress is judged by its `Trend`, and not by the count before."""
+    guides_campaign: bool = False
+    """A campaign's agents see its pilot and can't accept problems, and one that gives up is replaced."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

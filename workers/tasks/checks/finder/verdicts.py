@@ -30,6 +30,7 @@ class ClaimedChange(NamedTuple):
     """The paths and numbers of the lines that it has written."""
     knows_revealed: bool = False
     """See `Quota.knows_revealed`."""
+    is_groundwork: bool = False
 
 
 class Miss(NamedTuple):
@@ -55,6 +56,8 @@ def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss |
         return Miss(_HIDES, stops)
     if _stops_finder(before, after, fixed, new, change):
         return Miss(_HIDES, new)
+    if change.is_groundwork:
+        return None
     own = [listed.problem for listed in before.problems if listed.is_claimed(change.claims)]
     if change.claims and not own and not before.is_partial:
         is_useful = len(after) < len(before)

@@ -159,7 +159,9 @@ class QuotaRule:
 def _change_of(item: Stacked) -> ClaimedChange:
     quota, paths = item.proposed.terms.quota, {path for path, _, _ in item.changed}
     assert quota is not None, "only a campaign's change is judged"
-    return ClaimedChange(frozenset(quota.claims), paths, knows_revealed=quota.knows_revealed)
+    return ClaimedChange(
+        frozenset(quota.claims), paths, knows_revealed=quota.knows_revealed, is_groundwork=quota.is_groundwork
+    )
 
 
 def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> set[tuple[str, int]]:

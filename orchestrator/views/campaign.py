@@ -6,8 +6,8 @@ from math import ceil
 
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
 from codeconvoy.schemas.job.campaign.accepted import accepting_line
-from codeconvoy.schemas.job.campaign.memory import why_resisted
 from codeconvoy.schemas.job.campaign.finder import campaign_warnings
+from codeconvoy.schemas.job.campaign.memory import why_resisted
 from codeconvoy.schemas.job.campaign.progress import CountPoint, Miscount, Pilot, agents_of
 from codeconvoy.schemas.job.campaign.task_goal import describe_left
 from codeconvoy.schemas.job.cost import job_cost

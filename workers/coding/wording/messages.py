@@ -65,12 +65,16 @@ def campaign_notice(task: Task) -> str:
     if (quota := task.terms.quota) is None or quota.is_groundwork:
         return ""
     consequence = "never lands" if quota.forbids_silencing else "is sent back, and reported to the user"
-    owed = "it fixes at least one of yours, and " if quota.claims else ""
+    condition = (
+        "it fixes at least one of yours, and more than it causes. A right fix may reveal problems in other "
+        "lines, such as callers. That is welcome, and does not count against it"
+        if quota.claims
+        else "the total does not rise"
+    )
     return (
         "Other agents fix the other problems, so leave those alone. Line numbers may have moved. Your change "
-        f"lands only if {owed}the total does not rise. Correct the code: a "
-        "change that adds comments which suppress problems, edits the tool's settings or deletes files "
-        f"{consequence}."
+        f"lands only if {condition}. Correct the code: a change that hides problems with comments, casts or "
+        f"a type such as `Any`, edits the tool's settings or deletes files {consequence}."
     )
 
 

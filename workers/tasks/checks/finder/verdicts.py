@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.job.campaign.task_goal import count_of
 from codeconvoy.schemas.problems import Problem
+from codeconvoy.schemas.workspace.landing import MAX_CHECK_OUTPUT_CHARS
 from codeconvoy.workers.tasks.checks.finder.census import Census, Counted
 from codeconvoy.workers.tasks.checks.finder.listed_problems import is_syntax_error
 
@@ -46,7 +47,10 @@ class Miss(NamedTuple):
     @property
     def output(self) -> str:
         more = [f"and {len(self.problems) - MAX_SHOWN:,} more"] if len(self.problems) > MAX_SHOWN else []
-        return "\n".join((*map(str, self.problems[:MAX_SHOWN]), *more))
+        shown = self.problems[:MAX_SHOWN]
+        whole = "\n".join((*(problem.diagnostic for problem in shown), *more))
+        # Of a longer output the agent would get only the end.
+        return whole if len(whole) <= MAX_CHECK_OUTPUT_CHARS else "\n".join((*map(str, shown), *more))
 
 
 def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss | None:

@@ -8,6 +8,7 @@ from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
 from codeconvoy.workers.tasks.checks.finder.verdicts import (
     FEW_REVEALED,
     ClaimedChange,
+    Miss,
     all_fix_their_own,
     judge_change,
 )
@@ -91,6 +92,12 @@ def test_only_a_few_revealed_problems_go_to_the_same_agent(revealed, is_offered)
 def test_a_test_that_a_change_breaks_is_not_revealed(broken):
     after = Census(ProblemList([Problem("b", 1, "1"), broken]))
     assert "is no fix" in judge_change(census("a1 b1"), after, change("a1", "a")).reason
+
+
+@pytest.mark.parametrize(("count", "has_notes"), [(1, True), (10, False)])
+def test_notes_are_shown_unless_they_would_push_problems_out(count, has_notes):
+    output = Miss("", [Problem("a", 1, "wrong", notes="help " * 400)] * count).output
+    assert (output.count("a:1: wrong"), "help" in output) == (count, has_notes)
 
 
 def test_without_claims_the_count_must_only_not_rise():

@@ -7,7 +7,7 @@ from math import ceil
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
 from codeconvoy.schemas.job.campaign.accepted import accepting_line
 from codeconvoy.schemas.job.campaign.memory import why_resisted
-from codeconvoy.schemas.job.campaign.progress import CountPoint, Pilot, agents_of
+from codeconvoy.schemas.job.campaign.progress import CountPoint, Miscount, Pilot, agents_of
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.problems import Problem
@@ -60,6 +60,7 @@ class CampaignView:
     resisted: Sequence[Resisted]
     """The first of those."""
     silenced: Sequence[Silenced]
+    miscount: Miscount | None = None
     accepted: int = 0
     """The number of problems that users have accepted. No other count includes them."""
 
@@ -95,6 +96,7 @@ def campaign_of(job: JobState) -> CampaignView | None:
         usd_per_problem=price,
         forecast=forecast,
         resisting=campaign.resisting,
+        miscount=campaign.miscount,
         resisted=[
             Resisted(
                 left.problem, left.task_id, why_resisted(job, left.task_id), accepting_line(left.problem)

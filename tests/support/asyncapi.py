@@ -13,7 +13,16 @@ import yaml
 
 from codeconvoy.orchestrator.admin.operations.dead_letters import kind_of
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, Access, access_by_process
-from codeconvoy.schemas import answers, commands, events, job_spec, messages, services, submissions
+from codeconvoy.schemas import (
+    answers,
+    campaign_records,
+    commands,
+    events,
+    job_spec,
+    messages,
+    services,
+    submissions,
+)
 from codeconvoy.schemas.encoding.codec import FILES
 from codeconvoy.schemas.job.state import MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.job_spec import JobSpec
@@ -141,7 +150,7 @@ def _schemas() -> dict[str, Any]:
     _, found = msgspec.json.schema_components(
         sum(JSON_RECORDS.values(), ()), ref_template="#/components/schemas/{name}"
     )
-    modules = (commands, messages, job_spec, services, submissions, events, answers)
+    modules = (campaign_records, commands, messages, job_spec, services, submissions, events, answers)
     for name, schema in found.items():
         cls = next(getattr(module, name) for module in modules if hasattr(module, name))
         if "properties" in schema:

@@ -24,7 +24,9 @@ class Survey:
     """In the order of their start. More follow if equal messages turn out to have no common cause."""
     is_partial: bool
     """The finder has stopped early, so it may hide further problems."""
-    accepted: int
+    own_total: int | None = None
+    """The total that the finder has printed, if it differs from the number of problems."""
+    accepted: int = 0
 
 
 async def survey(spec: JobSpec, settings: Settings) -> Survey:
@@ -41,4 +43,5 @@ async def survey(spec: JobSpec, settings: Settings) -> Survey:
     except UnreadableFinder as error:
         raise BadInput("until", error.reason, error.remedy) from error
     problems = [listed.problem for listed in census.problems]
-    return Survey(problems, list(share_out(census, Demand())), census.is_partial, census.accepted)
+    shares = list(share_out(census, Demand()))
+    return Survey(problems, shares, census.is_partial, census.own_total, census.accepted)

@@ -51,6 +51,8 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
         )
     if status is JobStatus.SUCCEEDED and (hidden := why_accepted_may_hide(step.spec, campaign)):
         status, reason = JobStatus.PARTIAL, hidden
+    if campaign.miscount:
+        reason = "; ".join(filter(None, (reason, str(campaign.miscount))))
     retry = step.spec.retry
     earlier = f"silenced in {count_of(retry.silenced, 'place')} before this retry" * bool(retry.silenced)
     if not campaign.start and not campaign.left and not campaign.accepted:

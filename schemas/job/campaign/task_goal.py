@@ -1,6 +1,7 @@
 """Words the goal of a campaign's task. Its first line is also the title of the task's commit."""
 
 from collections.abc import Sequence
+from textwrap import indent
 
 from codeconvoy.schemas.campaign_records import Share
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
@@ -13,6 +14,10 @@ GROUNDWORK_PROBLEMS = 10
 _OPEN_CAUSE = (
     "Another agent is looking for a common cause of such problems, so fix yours where they are, and leave "
     "shared code and settings to that agent."
+)
+
+_LIST_AGAIN = (
+    "To list them again, run this from the top of the repository. It also lists the problems of other tasks."
 )
 
 
@@ -61,7 +66,9 @@ def goal_of(spec: JobSpec, share: Share, failure: str) -> str:
         )
     else:
         heading = f"Fix these problems, which `{spec.until}` reports:"
-    listed = "\n".join((heading, *(f"- {problem}" for problem in share.problems)))
+    listed = "\n".join((heading, *(f"- {problem.diagnostic}" for problem in share.problems)))
+    if share.command:
+        listed += f"\n\n{_LIST_AGAIN}\n\n{indent(share.command.strip(), '    ')}"
     failure = f"An earlier attempt has failed: {failure[:MAX_CAUSE_CHARS]}" if failure else ""
     cause = _OPEN_CAUSE if share.has_open_cause else ""
     return "\n\n".join(filter(None, (title_of(share), spec.goal.strip(), listed, cause, failure)))

@@ -21,6 +21,7 @@ from codeconvoy.schemas.job.campaign.memory import why_resisted
 from codeconvoy.schemas.job.campaign.progress import (
     Campaign,
     CountPoint,
+    Miscount,
     OpenShare,
     Pilot,
     agents_of,
@@ -127,13 +128,14 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
     # Each finished task is kept, so it must not keep lists of problems.
     task = replace(state.task, work=replace(work, demand=Demand()))
     step.put_task(replace(state, task=task, result=Found(snapshot=found.snapshot, count=found.count)))
-    settled = frozenset(found.settled)
+    settled, listed = frozenset(found.settled), found.count + found.accepted
     is_new_stop = bool(found.stop) and found.stop not in campaign.stops
     has_advanced = found.count < campaign.left or is_new_stop
     step.change(
         campaign=campaign.updated(
             finding="",
             curve=with_point(campaign.curve, CountPoint(step.timestamp, found.count)),
+            miscount=campaign.miscount if found.own_total is None else Miscount(found.own_total, listed),
             examples=found.examples,
             resisting=found.resisting,
             accepted=found.accepted,

@@ -32,6 +32,8 @@ def outlook(campaign: CampaignView) -> list[str]:
         parts.append(f"{campaign.resisting:,} resisting")
     if silenced := campaign.silenced_count:
         parts.append(f"{silenced:,} silenced")
+    if campaign.miscount:
+        parts.append(str(campaign.miscount))
     if campaign.accepted:
         parts.append(f"{campaign.accepted:,} accepted")
     return parts

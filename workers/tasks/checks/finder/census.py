@@ -33,6 +33,7 @@ class Census:
         self.accepted = accepted
         """The number of problems that users have accepted, and that the listing therefore lacks."""
         self.is_partial, self.may_be_chain = listing.is_partial, listing.may_be_chain
+        self.command, self.own_total, self.unfiltered = listing.command, listing.own_total, listing.unfiltered
         self.problems: list[Counted] = []
         """The problems, sorted by path and line."""
         self.counts = Counter[int]()

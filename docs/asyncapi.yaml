@@ -566,6 +566,50 @@ components:
       enum:
       - eventual
       - strong
+    Example:
+      title: Example
+      description: 'The changes that a campaign''s agents are shown: those of its groundwork, or else of its pilot.'
+      type: object
+      properties:
+        workspace:
+          type: string
+        tasks:
+          type: array
+          items:
+            type: string
+        since:
+          type: integer
+          default: 0
+        until:
+          description: 'The changes come after `since`, and none after `until`. 0: the tasks have landed nothing.'
+          type: integer
+          default: 0
+        is_groundwork:
+          type: boolean
+          default: false
+      required:
+      - workspace
+      - tasks
+      additionalProperties: false
+    FailedTask:
+      title: FailedTask
+      description: A task of an earlier job whose problems are left.
+      type: object
+      properties:
+        task_id:
+          type: string
+        keys:
+          description: See `ShareAttempt.keys`.
+          type: array
+          items:
+            type: integer
+        reason:
+          type: string
+          default: ''
+      required:
+      - task_id
+      - keys
+      additionalProperties: false
     HumanSpec:
       title: HumanSpec
       description: How long a conflict waits for a person, and the strategy that applies if nobody answers.
@@ -747,6 +791,9 @@ components:
             rules: []
             finder: ''
             silenced: 0
+            failed: []
+            causes: []
+            example: null
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -858,6 +905,10 @@ components:
           description: Before the job succeeds, `prepare` and the check run on its last commit, and reuse only downloads.
           type: boolean
           default: true
+        groundwork:
+          description: The goal of a campaign's first task, such as a shared helper. The other tasks wait for it.
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false
@@ -1082,6 +1133,24 @@ components:
           description: The number of places in which the earlier jobs of a campaign have silenced its finder.
           type: integer
           default: 0
+        failed:
+          description: The tasks of those jobs whose problems have resisted, the oldest first.
+          type: array
+          items:
+            $ref: '#/components/schemas/FailedTask'
+          default: []
+        causes:
+          description: Digests of the messages whose common cause those jobs have looked for.
+          type: array
+          items:
+            type: integer
+          default: []
+        example:
+          description: The groundwork or the pilot of those jobs.
+          anyOf:
+          - $ref: '#/components/schemas/Example'
+          - type: 'null'
+          default: null
       required: []
       additionalProperties: false
     RetryCommand:

@@ -18,7 +18,12 @@ ROLE = """
 kind = "edit"
 provider = "agent"
 model = "priced"
-options = {{ preset = "aider", argv = ["{agent}", "{name}"], base_url = "{url}/v1", price_in = 0.01, price_out = 1000 }}
+[roles.{name}.options]
+preset = "aider"
+argv = ["{agent}", "{name}"]
+base_url = "{url}/v1"
+price_in = 0.01
+price_out = 1000
 """
 """A call costs a dollar."""
 KEY = "made-up-key-0123456789"

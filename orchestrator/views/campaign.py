@@ -62,12 +62,12 @@ class CampaignView:
     resisted: Sequence[Resisted]
     """The first of those."""
     silenced: Sequence[Silenced]
+    miscount: Miscount | None = None
     accepted: int = 0
     """The number of problems that users have accepted. No other count includes them."""
     revealed: int = 0
     """The sum of the count's rises."""
     warnings: Sequence[str] = ()
-    miscount: Miscount | None = None
 
     @property
     def is_counted(self) -> bool:

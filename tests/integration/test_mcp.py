@@ -125,6 +125,17 @@ def test_only_a_person_gets_a_campaign_past_its_pilot(repo, tmp_path):
     with_tools(make_server(repo), scenario)
 
 
+@pytest.mark.extended
+def test_a_campaign_gets_its_groundwork_and_its_retry_a_rule(fleet, repo):
+    async def scenario(tools):
+        job = (await tools("start", goals=["Renew"], until="git ls-files", groundwork="RUN false"))["job"]
+        assert (await tools.wait_for(job))["status"] == "failed"
+        return (await tools.wait_for((await tools("retry", id=job, rule="Be brief"))["job"]))["job"]
+
+    retried = fleet.job(with_tools(make_server(repo), scenario))
+    assert "the groundwork has failed" in retried.reason and retried.rule_texts == ("Be brief",)
+
+
 def test_limits_and_commands_can_not_be_changed(repo):
     async def scenario(tools):
         before = (await tools("status"))["jobs"]

@@ -24,9 +24,9 @@ class Survey:
     """In the order of their start. More follow if equal messages turn out to have no common cause."""
     is_partial: bool
     """The finder has stopped early, so it may hide further problems."""
-    accepted: int
     own_total: int | None = None
     """The total that the finder has printed, if it differs from the number of problems."""
+    accepted: int = 0
 
 
 async def survey(spec: JobSpec, settings: Settings) -> Survey:
@@ -44,4 +44,4 @@ async def survey(spec: JobSpec, settings: Settings) -> Survey:
         raise BadInput("until", error.reason, error.remedy) from error
     problems = [listed.problem for listed in census.problems]
     shares = list(share_out(census, Demand()))
-    return Survey(problems, shares, census.is_partial, census.accepted, census.own_total)
+    return Survey(problems, shares, census.is_partial, census.own_total, census.accepted)

@@ -129,7 +129,7 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
     # Each finished task is kept, so it must not keep lists of problems.
     task = replace(state.task, work=replace(work, demand=Demand()))
     step.put_task(replace(state, task=task, result=Found(snapshot=found.snapshot, count=found.count)))
-    settled = frozenset(found.settled)
+    settled, listed = frozenset(found.settled), found.count + found.accepted
     is_new_stop = bool(found.stop) and found.stop not in campaign.stops
     trend, has_advanced = campaign.trend, found.count < campaign.left
     if step.job.switches.allows_rise:
@@ -138,7 +138,7 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
         campaign=campaign.updated(
             finding="",
             curve=with_point(campaign.curve, CountPoint(step.timestamp, found.count)),
-            miscount=campaign.miscount if found.own_total is None else Miscount(found.own_total, found.count),
+            miscount=campaign.miscount if found.own_total is None else Miscount(found.own_total, listed),
             examples=found.examples,
             resisting=found.resisting,
             accepted=found.accepted,

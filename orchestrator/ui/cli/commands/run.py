@@ -148,8 +148,8 @@ def _show_survey(job_preview: Preview, output: Output) -> None:
             for share in surveyed.shares
         ]
         values = {"repository": spec.repository, "commit": job_preview.commit, "workspace": spec.workspace}
-        counts = {"problems": surveyed.problems, "accepted": surveyed.accepted}
         doubts = {"is_partial": surveyed.is_partial, "own_total": surveyed.own_total}
+        counts = {"problems": surveyed.problems, "accepted": surveyed.accepted}
         print_json({**values, **counts, **doubts, "tasks": tasks})
         return
     console, files = stdout(), {problem.path for problem in surveyed.problems}

@@ -269,7 +269,7 @@ NODE = Ecosystem(
     suppressions=(
         r"(@ts-(?:ignore|expect-error|nocheck))\b()",
         rf"(?://|/\*|<!--)\s*((?:es|style|ox|markdown)lint-disable[\w-]*)(?:[ \t]+(?![-*])({RULES}))?",
-        r"/\*\s*(eslint|globals?)\s+(\S.*?)\*/",
+        r"/\*\s*(?-i:(eslint|globals?))\s+(\S.*?)\*/",
         r"(?://|/\*|#)\s*(biome-ignore|prettier-ignore)()",
     ),
     evasions=(

@@ -7,15 +7,13 @@ from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
-from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.catalog import ECOSYSTEMS, gather
 from codeconvoy.workers.ecosystems.ecosystem import Evasions
+from codeconvoy.workers.ecosystems.others import OTHERS
 from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff
 from codeconvoy.workers.weakening.by_runs import failing_among
 from codeconvoy.workers.weakening.check_changes import Read, changed_finder, may_run
 
-_DIRECTIVES = [
-    re.compile(pattern, re.IGNORECASE) for pattern in gather(lambda ecosystem: ecosystem.suppressions)
-]
 _EVASIONS = gather(lambda ecosystem: ecosystem.evasions)
 _ALL = "*"
 _PROSE = (".md", ".rst", ".txt", ".adoc")
@@ -124,9 +122,10 @@ def _suppressions(
     path: str, lines: Sequence[str], evasions: Sequence[Evasions]
 ) -> dict[int, list[Suppression]]:
     by_line: dict[int, list[Suppression]] = {}
+    directives = _directives_for(path)
     for at, line in enumerate(lines):
         if re.search(r"[#@/<]|_[pP]ragma", line) and (not path.endswith(_PROSE) or line.startswith("<!--")):
-            for directive, rules in (groups for pattern in _DIRECTIVES for groups in pattern.findall(line)):
+            for directive, rules in (groups for pattern in directives for groups in pattern.findall(line)):
                 name = re.sub(r":\s*", ": ", directive.lower()).strip()
                 by_line.setdefault(at, []).extend(
                     (name, rule) for rule in re.findall(r"[^\s,]+", rules) or [_ALL]
@@ -136,6 +135,13 @@ def _suppressions(
             for name in (name for name, pattern in row.patterns.items() if re.search(pattern, line.strip())):
                 by_line.setdefault(at, []).append((name, _ALL))
     return by_line
+
+
+def _directives_for(path: str) -> list[re.Pattern[str]]:
+    """Leave out those of other languages: in C, `/* global state */` means nothing to ESLint."""
+    own = [system for system in ECOSYSTEMS if any(path.endswith(row.suffixes) for row in system.evasions)]
+    systems = (*own, OTHERS) if own else ECOSYSTEMS
+    return [re.compile(pattern, re.IGNORECASE) for system in systems for pattern in system.suppressions]
 
 
 def _blank(passage: re.Match[str]) -> str:

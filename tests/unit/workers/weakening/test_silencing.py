@@ -114,6 +114,8 @@ def test_code_that_evades_a_tool_is_named_only_if_the_finder_may_run_it(language
             "#pragma once\n#pragma GCC diagnostic pop\n[[fallthrough]];\n[[nodiscard]] int unused_bytes();",
         ),
         ("c", "/* not\n(void)x; */ state = SLOT_UNUSED; // NOLINTEND"),
+        ("c", "/* global state */"),
+        ("ts", "/* Global state */"),
         ("go", "for _, x := range xs {\nvar _ Reader = file\n_, err = f()"),
         ("rs", "let _guard = lock();\n_ => 1,"),
     ],

@@ -13,4 +13,4 @@ def test_a_task_has_whole_diagnostics_and_their_command(message, tool, directory
     census = Census(read_recorded(tool, directory=directory))
     [share] = answer_demand(census, Demand(tasks=1), 0).shares
     job = spec(files=(), until=OUTPUTS[tool]["command"], goal="Leave no warning", directory=directory)
-    message(f"campaign/problems_of_{tool}", goal_of(job, share, None))
+    message(f"campaign/problems_of_{tool}", goal_of(job, share, ""))

@@ -60,6 +60,10 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The number of questions that the agent has asked."""
     answers: tuple[TaskAnswer, ...] = ()
     """The answers of the tasks that this one needs."""
+    confirmations: tuple[int, ...] = ()
+    """The rounds in which the agent was to confirm or correct a merge by rules."""
+    was_overtaken: bool = False
+    """The last feedback finds no fault with the work: others have changed its files in the meantime."""
     example: Example | None = None
 
 
@@ -120,6 +124,8 @@ class TestWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     feedback: tuple[str, ...] = ()
     answers: tuple[TaskAnswer, ...] = ()
     """The answers of the tasks that this one needs."""
+    was_overtaken: bool = False
+    """The last feedback finds no fault with the work: others have changed its files in the meantime."""
 
 
 class PlanWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PlanWork"):
@@ -305,9 +311,18 @@ class Task(_Part, frozen=True, kw_only=True):
         return self.work.prepare if isinstance(self.work, has_checkout) else ""
 
     @property
+    def was_overtaken(self) -> bool:
+        return isinstance(self.work, EditWork) and self.work.was_overtaken
+
+    @property
     def feedback(self) -> tuple[str, ...]:
         """The reasons why an author's earlier rounds were not accepted, the latest last."""
         return self.work.feedback if isinstance(self.work, EditWork | TestWork) else ()
+
+    @property
+    def is_confirmation(self) -> bool:
+        """Whether the author is to confirm or correct a merge by rules in this round."""
+        return isinstance(self.work, EditWork) and self.round in self.work.confirmations
 
     @property
     def continues(self) -> tuple[str, ...]:

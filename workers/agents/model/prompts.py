@@ -14,7 +14,14 @@ from codeconvoy.workers.agents.contract import Context, Intent, Merge
 from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 from codeconvoy.workers.agents.model.delimiters import id_note, with_id
 from codeconvoy.workers.agents.model.edit_format import Mismatch
-from codeconvoy.workers.agents.model.fences import delimiter_id, diff_part, feedback_parts, file_part
+from codeconvoy.workers.agents.model.fences import (
+    delimiter_id,
+    diff_part,
+    feedback_parts,
+    file_part,
+    numbered_diff_part,
+    numbered_file_part,
+)
 from codeconvoy.workers.agents.model.prompt_room import Fitting, map_part, others_part, too_long
 from codeconvoy.workers.agents.model.region_format import how as regions_how
 from codeconvoy.workers.agents.model.region_format import merged_charset, shown
@@ -26,9 +33,11 @@ from codeconvoy.workers.agents.prompt_parts import (
     arbitration_parts,
     discussion_parts,
     fenced,
+    reviewer_focus,
     weakening_parts,
 )
 from codeconvoy.workers.agents.validators import writable
+from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import DEFAULT_MAX_OUTPUT_TOKENS, Message
 from codeconvoy.workers.llm.providers.context_window import context_window
@@ -44,7 +53,6 @@ MAX_SIDE_LINES = 400
 """The length of a diff that is shown only as background for the regions."""
 MAX_AROUND = 10
 """Lines before and after a region."""
-MAX_GOAL_CHARS = 2_000
 
 _BLOCKS = """Answer in text with blocks, each after a line that holds nothing but the file's path.
 
@@ -70,10 +78,11 @@ path/to/old.py
 Rules: a search is whole lines, copied character by character with their indentation, and must occur
 exactly once in the file as it was shown: add lines around it until it does. All blocks refer to the
 file as shown, not to each other's outcome, and no two change the same lines. Use no code fences and
-no line numbers. Before the first block write one line `SUMMARY: ` with what you changed and why. If
+no line numbers. Before the first block write one line `SUMMARY: ` with the commit message of your
+whole change: a title of at most 72 characters, a full stop, and a sentence or two on why. If
 nothing needs to be changed, answer with the line NO CHANGES instead."""
 
-_ROUND = "This is round {} of the task: an earlier one was of no use."
+_ROUND = "This is round {} of the task."
 
 VOTE_SCHEMA: Mapping[str, object] = {
     "type": "object",
@@ -107,7 +116,7 @@ PLAN_SCHEMA: Mapping[str, object] = {
     "required": ["tasks"],
     "additionalProperties": False,
 }
-_VOTE = 'Answer with JSON only: {"approved": true or false, "comments": ["reasons, with line numbers"]}.'
+_VOTE = 'Answer with JSON only: {"approved": true or false, "comments": ["path:line: fault, remedy"]}.'
 _PLAN = (
     'Answer with JSON only: {"tasks": [{"role": "...", "path": "...", "goal": "...", "also": [], '
     '"reads": []}]}.'
@@ -145,9 +154,9 @@ def build(context: Context, role: Role, limit: int = MAX_PROMPT_CHARS) -> Prompt
 
 def _continuing_prompt(context: Context, turn: Earlier, role: Role, limit: int) -> Prompt | None:
     """Return the prompt that continues from an earlier answer; None if the conversation does not fit."""
-    parts = [_ROUND.format(context.task.round)] if context.task.round > 1 else []
-    if context.former is not None:
-        parts += again_parts(context, context.former, context.task.feedback)
+    parts = again_parts(context, context.former) if context.former is not None else []
+    if context.task.round > 1:
+        parts.append(_ROUND.format(context.task.round))
     if (mark := delimiter_id(context)) and not delimiter_id(turn.context):
         parts.append(id_note(mark))
     message = "\n\n".join(parts)
@@ -229,10 +238,8 @@ def _review(context: Context, work: ReviewWork) -> list[str]:
     arbitration = arbitration_parts(work.ballots) if work.ballots else ()
     if context.change is not None:
         return [
-            # With its name in the prompt, a reviewer never gets the recorded reply of another one.
-            f"Review this change as a whole. Your role is {context.task.role}. "
-            f"Look above all for: {work.lens}.",
-            fenced("The change under review", context.change.diff),
+            f"Review this change, which was made for that goal. {reviewer_focus(context.task, work)}",
+            numbered_diff_part("The change under review", context.change.diff),
             *discussion,
             *weakening_parts(context.change.weakened),
             *arbitration,
@@ -240,7 +247,7 @@ def _review(context: Context, work: ReviewWork) -> list[str]:
     return [
         f"Review this change of {context.file.path}. Look above all for: {work.lens}.",
         diff_part("The change under review", context.base, context.file),
-        file_part("The file after the change", context.file),
+        numbered_file_part("The file after the change", context.file),
         *discussion,
         *arbitration,
     ]
@@ -250,6 +257,8 @@ def _test(context: Context, work: TestWork) -> list[str]:
     present = [version for version in context.others if version.path == work.test_path]
     return [
         f"Write tests for {context.file.path} into the one file {work.test_path}.",
+        *([f"They are run with: {context.test_command}"] if context.test_command else []),
+        *([] if context.import_root is None else [_import_note(context.file.path, context.import_root)]),
         file_part("The file to test", context.file),
         diff_part("What was changed in it", context.base, context.file)
         if context.change is None
@@ -259,33 +268,35 @@ def _test(context: Context, work: TestWork) -> list[str]:
     ]
 
 
+def _import_note(path: str, root: str) -> str:
+    module = path.removeprefix(f"{root}/").removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+    folder = f"the repository's folder {root}" if root else "the top folder of the repository"
+    return f"Import the file as `{module}`. Put {folder} on sys.path first: the project may not be installed."
+
+
 def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
     """Return the regions, each with the lines around it, and what the sides are about."""
     partial, charset = merge.partial, merged_charset(merge.partial)
     sides = (context.file, merge.theirs)
     return [
-        f"Two sides changed {context.file.path}. git merged what it could; where both changed the same lines "
-        f"a region is left, {len(partial.regions)} in all. Say what becomes of each region, so that it does "
-        "what both sides meant. All around the regions is merged already and stays as it is.",
+        f"Resolve the merge conflicts in {context.file.path}: {len(partial.regions)} in all. Say what "
+        "becomes of each region, so that it does what both sides meant. Side 1 has landed, and side 2 is to "
+        "land on top of it. All around the regions is merged already and stays as it is.",
         *(
-            fenced(f"What side {i} is about, edit by edit", "\n".join(map(_format_intent, intents)))
+            fenced(f"The changes of side {i}", "\n".join(dict.fromkeys(map(_format_intent, intents))))
             for i, intents in enumerate(merge.intents, 1)
         ),
         *(
             diff_part(f"All that side {i} changed", context.base, side, MAX_SIDE_LINES)
             for i, side in enumerate(sides, 1)
         ),
-        *feedback_parts(
-            "Tried before, without success:",
-            [f"{attempt.strategy}: {attempt.reason}" for attempt in work.tried],
-        ),
+        *feedback_parts("git's own merge was refused:", [tried.reason for tried in work.tried[:1]]),
         *(part for region in partial.regions for part in _region(partial, charset, region)),
     ]
 
 
 def _format_intent(intent: Intent) -> str:
-    goal = f" (goal: {intent.goal[:MAX_GOAL_CHARS]})" if intent.goal else ""
-    return f"- {intent.role}: {intent.summary or 'no summary'}{goal}"
+    return f"- {title_of(intent.summary or intent.goal) or intent.role}"
 
 
 def _region(partial: PartialMerge, charset: Charset, region: Region) -> list[str]:
@@ -305,8 +316,10 @@ def _region(partial: PartialMerge, charset: Charset, region: Region) -> list[str
 
 def _plan(context: Context, work: PlanWork) -> list[str]:
     return [
-        f"Roles: {', '.join(work.roles)}.",
-        fenced("The files of the job", "\n".join(work.files)),
+        "Plan that goal. A model does each task. It sees the task's `goal`, but not this one, and edits the "
+        "file `path` and those in `also`. It is also shown the files in `reads`.",
+        f"`role` chooses that model, and is one of: {', '.join(work.roles)}.",
+        fenced("Existing files to choose from. A task may also create one.", "\n".join(work.files)),
     ]
 
 

@@ -170,7 +170,7 @@ class EditRound:
         description = first_message(self.task, self._work, self.run.briefing)
         if (example := self._work.example) is not None:
             diffs = await read_example(self.tools.checkouts.files, example)
-            description = f"{description}\n\n{example_message(example, diffs)}".rstrip()
+            description = paragraphs(description, example_message(example, diffs))
         if draft is None:
             landed = messages.changes_message(await self._landed_since(self.others.began))
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task), landed)))

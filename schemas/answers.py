@@ -79,3 +79,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The `Unmerged.paths` of the last strategy in `tried`."""
     to_confirm: bool = False
     """See `Unmerged.to_confirm`."""
+    has_revealed: bool = False
+    """See `CheckFailed.has_revealed`."""

@@ -35,6 +35,11 @@ class Problem(msgspec.Struct, frozen=True):
         return self.path, _MOVING.sub("", self.text)
 
     @property
+    def is_about_line(self) -> bool:
+        """False for a whole file, and for a failing test, whose line is only where it begins."""
+        return bool(self.line) and not self.detail
+
+    @property
     def diagnostic(self) -> str:
         """All that the finder has printed about the problem, for the agent that fixes it."""
         return f"{self}\n{indent(self.notes, '    ')}" if self.notes else str(self)

@@ -54,11 +54,13 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         submission=submission,
         chooses_workspace=not spec.workspace,
         has_preflight=spec.preflight,
+        allows_rise=True,
         may_use_gate=True,
         remembers_votes=True,
         has_pauses=True,
         may_check_fresh=True,
         paces_goals=True,
+        guides_campaign=True,
     )
     return _fact(job_id, submitted, now)
 

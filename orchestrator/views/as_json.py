@@ -107,6 +107,7 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
         "until": campaign.finder,
         "start": campaign.start if campaign.is_counted else None,
         "left": campaign.left if campaign.is_counted else None,
+        "revealed": campaign.revealed,
         "curve": [asdict(point) for point in campaign.curve],
         "usd_per_problem": campaign.usd_per_problem,
         "forecast": campaign.forecast,
@@ -114,6 +115,7 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
         "resisting": campaign.resisting,
         "resisted": campaign.resisted,
         "miscount": campaign.miscount and asdict(campaign.miscount),
+        "accepted": campaign.accepted,
         "silenced": [
             {"task_id": silenced.task_id, **asdict(silenced.finding)} for silenced in campaign.silenced
         ],

@@ -11,7 +11,6 @@ from codeconvoy.orchestrator.views.undone import PARTLY_UNDONE, UNDONE, undone_f
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.campaign.task_goal import describe_left
 from codeconvoy.schemas.job.cost import has_ledger, job_cost
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.voting import ballots_of
@@ -216,7 +215,7 @@ def _listed_goals(view: JobView) -> list[GoalView]:
     if not (goals and campaign.is_counted):
         return []
     state = GoalState.STOPPED if campaign.left else GoalState.LANDED
-    title, reason = first_line(_spec_of(view.job).goal), describe_left(campaign.start, campaign.left)
+    title, reason = first_line(_spec_of(view.job).goal), campaign.progress
     if view.status == UNDONE:
         state, reason = GoalState.UNDONE, UNDONE
     authors, detail = [goal.authors[0] for goal in goals], view.undone.status if view.undone else ""

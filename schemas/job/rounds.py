@@ -4,9 +4,10 @@ import msgspec
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.job.beginning import field_of, on_imported, on_planned, on_preflight
-from codeconvoy.schemas.job.campaign.tasks import on_found
+from codeconvoy.schemas.job.campaign.task_goal import why_unchanged
+from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
 from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.deadlines import current
 from codeconvoy.schemas.job.earlier_votes import after_round
@@ -22,7 +23,12 @@ from codeconvoy.schemas.job.step import Step, more, strategies_for
 from codeconvoy.schemas.job.stopping import end_stopped, with_cost_stop
 from codeconvoy.schemas.job.submission_replies import refuse
 from codeconvoy.schemas.job.talk import note_missed_rules, on_asked
-from codeconvoy.schemas.job.weakening import after_failed_check, questioned, weakening_feedback
+from codeconvoy.schemas.job.weakening import (
+    after_failed_check,
+    questioned,
+    shown_revealed,
+    weakening_feedback,
+)
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.reasons import Conflicts, FailsInCheckout, InSeveralRounds, Reason, StaleReads
@@ -150,19 +156,26 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     for strategy in (state.strategy, fact.merged_by):
         if strategy is not None:
             _count_strategy(step, strategy, is_resolved=True)
-    if result is None and fact.answer.reason:
-        _fail(step, state, fact.answer.reason)
+    _on_result(step, state, result, fact.answer)
+
+
+def _on_result(step: Step, state: TaskState, result: Result | None, answer: Answer) -> None:
+    work = state.task.work
+    if result is None and answer.reason:
+        _fail(step, state, answer.reason)
     elif result is None:
         _try_again(step, state, "its result was lost")
     elif not isinstance(result, kind_of(work).result):
         asked, got = type(work).__name__, type(result).__name__
         _fail(step, state, f"role {state.task.role} was asked for {asked} and answered {got}")
+    elif has_given_up(step, state) and can_escalate(step, state):
+        escalate(step, state, why_unchanged(result)[:MAX_REASON_CHARS])
     else:
         done = step.move(
             state,
             TaskEvent.LANDED,
             result=result,
-            change=fact.answer.change,
+            change=answer.change,
             conflict=state.conflict.cleared(),
             control=state.control.updated(stop_reason=""),  # the request to stop it came too late
             reason="",
@@ -205,6 +218,9 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
 
 def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     """Have the author mend a proposal that breaks the check. That costs a round."""
+    if answer.has_revealed:
+        step.send_again(shown_revealed(state), check_feedback(answer, is_final=False))
+        return
     step.count(failed_checks=1)
     feedback = check_feedback(answer, is_final=not (step.can_retry(state) or can_escalate(step, state)))
     if step.can_retry(state):
@@ -351,8 +367,8 @@ def _fail(step: Step, state: TaskState, reason: Reason) -> None:
         return
     if escalate(step, state, reason):
         return
-    has_given_up = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
-    step.move(state, TaskEvent.CANCELLED if has_given_up else TaskEvent.FAILED, reason=reason)
+    was_abandoned = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
+    step.move(state, TaskEvent.CANCELLED if was_abandoned else TaskEvent.FAILED, reason=reason)
     if kind_of(state.task.work).is_essential:
         step.ends(JobStatus.FAILED, str(reason))
     advance(step, state.unit)

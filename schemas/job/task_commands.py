@@ -75,7 +75,7 @@ def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved) -> 
     """Apply a command, unless the job shows that it is a repetition."""
     match action:
         case RuleAdded() if action.text not in step.job.rule_texts:
-            _check_running(step.job, "Continue it with `convoy retry`, and add the rule then")
+            _check_running(step.job, "Continue it with `convoy retry --rule`")
             on_rule(step, action)
         case GoalAdded() if all(task.goal != action.text for task in listed_goals(step.job)):
             _check_running(step.job, "Start another job: convoy run GOAL")

@@ -9,6 +9,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     OPTIONS,
     BuildTool,
     Ecosystem,
+    Evasions,
     Purpose,
     SettingsFile,
     SourceChanges,
@@ -124,4 +125,5 @@ RUST = Ecosystem(
         r"(#!?\[\s*(?:cfg_attr\(.*?,\s*)?(?:allow|expect))\s*\(([^)]*)",
         r"(#!?\[cfg\((?:any\(\)|false)\))()",
     ),
+    evasions=(Evasions(_LINTS, (".rs",), {"let _ =": r"^(?:let )?_ = "}),),
 )

@@ -26,6 +26,7 @@ class Survey:
     """The finder has stopped early, so it may hide further problems."""
     own_total: int | None = None
     """The total that the finder has printed, if it differs from the number of problems."""
+    accepted: int = 0
 
 
 async def survey(spec: JobSpec, settings: Settings) -> Survey:
@@ -42,4 +43,5 @@ async def survey(spec: JobSpec, settings: Settings) -> Survey:
     except UnreadableFinder as error:
         raise BadInput("until", error.reason, error.remedy) from error
     problems = [listed.problem for listed in census.problems]
-    return Survey(problems, list(share_out(census, Demand())), census.is_partial, census.own_total)
+    shares = list(share_out(census, Demand()))
+    return Survey(problems, shares, census.is_partial, census.own_total, census.accepted)

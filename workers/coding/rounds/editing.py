@@ -46,6 +46,7 @@ from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.example_message import example_message
 from codeconvoy.workers.coding.wording.first_message import first_message, paragraphs, standing_rules
 from codeconvoy.workers.coding.wording.undo_notice import OtherChange, OtherChanges
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
@@ -57,6 +58,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.agents.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of
+from codeconvoy.workers.tasks.checks.finder.examples import read_example
 from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
@@ -166,6 +168,9 @@ class EditRound:
         """
         self.run.instructions = paragraphs(self.tools.instructions, standing_rules(self._may_ask))
         description = first_message(self.task, self._work, self.run.briefing)
+        if (example := self._work.example) is not None:
+            diffs = await read_example(self.tools.checkouts.files, example)
+            description = paragraphs(description, example_message(example, diffs))
         if draft is None:
             landed = messages.changes_message(await self._landed_since(self.others.began))
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task), landed)))

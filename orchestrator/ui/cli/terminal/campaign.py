@@ -7,16 +7,16 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain, sho
 from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.cost import cents
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left
+from codeconvoy.schemas.job.campaign.task_goal import count_of
 
 SHOWN = 10
 """The resisting problems, and the silenced places, that a summary names."""
 
 
 def count_line(campaign: CampaignView) -> str:
-    """Describe the count, such as `412 of 1,200 problems left`."""
-    return describe_left(campaign.start, campaign.left) if campaign.is_counted else "listing the problems"
+    return campaign.progress if campaign.is_counted else "listing the problems"
 
 
 def outlook(campaign: CampaignView) -> list[str]:
@@ -33,6 +33,8 @@ def outlook(campaign: CampaignView) -> list[str]:
         parts.append(f"{silenced:,} silenced")
     if campaign.miscount:
         parts.append(str(campaign.miscount))
+    if campaign.accepted:
+        parts.append(f"{campaign.accepted:,} accepted")
     return parts
 
 
@@ -44,9 +46,11 @@ def campaign_summary(campaign: CampaignView, job_id: str) -> Iterator[tuple[str,
         campaign.resisted[:SHOWN], lambda resisted: (resisted.task_id, resisted.reason)
     ):
         yield "resisted", f"in task {task_id[:SHORT_ID]}: {short_line(reason)}"
-        yield from (("", plain(str(resisted.problem))) for resisted in same)
+        yield from (("", plain(resisted.accept)) for resisted in same)
     if (more := campaign.resisting - min(SHOWN, len(campaign.resisted))) > 0:
         yield "", plain(f"and {more:,} more, which `{campaign.finder}` lists on the branch")
+    if campaign.resisted:
+        yield "accept", f"for a false positive, commit its line from above in {ACCEPTED_FILE}, and retry"
     if campaign.silenced:
         yield "silenced", f"in {count_of(campaign.silenced_count, 'place')}, instead of a fix"
         findings = [silenced.finding for silenced in campaign.silenced[:SHOWN]]

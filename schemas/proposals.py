@@ -323,3 +323,5 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """If set, this record holds only the output of the commands that a round has run."""
     named_files: tuple[str, ...] = ()
     """The ignored or uncommitted files that a notice has named to the agent. None is named twice."""
+    edited_by: str = ""
+    """The person who has edited this draft and handed it back. Its agent runs only if it has a fault."""

@@ -6,7 +6,7 @@ import os
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from pathlib import Path
-from typing import Unpack
+from typing import TYPE_CHECKING, Unpack
 
 from codeconvoy.orchestrator.actions.cancel import Stopped
 from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
@@ -20,6 +20,9 @@ from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.schemas.errors import BadInput, Unavailable
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.actions.take_over import Opened
 
 logger = logging.getLogger(__name__)
 _SILENCE = logging.NullHandler()
@@ -130,6 +133,14 @@ class AsyncClient:
             if not cancelled.ended:
                 await steering.wait_for_end(cancelled.job_id)
             return await self.status(cancelled.job_id)
+
+    async def open(self, task_or_job: str) -> "Opened":
+        """Make a git worktree with a job's result, or stop a task and make one with its draft.
+
+        `retry` with the task hands the edits in its worktree back.
+        """
+        async with self._control.visit(writes=True) as visit:
+            return await self._control.steering(visit.fleet).open(task_or_job, self._directory)
 
     async def retry(self, task_or_job: str, *, budget: float | None = None) -> str:
         """Continue the unfinished work of a job or of one task, and return the id of the job to wait for.

@@ -1,26 +1,45 @@
 """Steers the jobs of one connected fleet. If a job is ending, its end is waited for first."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.actions.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.tell import add_rule, tell
 from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
-from codeconvoy.orchestrator.views.lookup import default_recipient, find_job, find_job_or_task
+from codeconvoy.orchestrator.views.lookup import (
+    UNFINISHED,
+    default_recipient,
+    find_job,
+    find_job_or_task,
+    latest_retry,
+    latest_task,
+)
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.stopping import author_of
+from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.actions.take_over import Opened
 
 __all__ = ["Steering", "Stopped"]
 
+EDITED_BY_HAND = "I have edited your work by hand."
 END_SECONDS = 600.0
 """How long a job that is ending may take to publish its work."""
 INTERRUPT_SECONDS = 300.0
@@ -41,10 +60,54 @@ class Steering:
     on_note: OnNote
 
     async def retry(self, wanted: str | None, budget: float | None = None) -> Continuation:
+        """Continue a job or a task, from the edits that the user has made in the worktrees of `open`."""
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
+            author = await self._hand_back(await self._latest_author(job, state))
+            if author is not None and author.status is TaskStatus.DONE:  # only a message starts another round
+                return await self.tell(author.task.task_id, EDITED_BY_HAND, budget)
             return await self._after_end(partial(retry_task, self.fleet, state.task.task_id, budget))
+        latest = latest_retry(job, await self.fleet.jobs().jobs())
+        for unfinished in filter(UNFINISHED.fits, latest.tasks.values() if latest.ends_as else ()):
+            await self._hand_back(await self._latest_author(latest, unfinished))
         return await self._after_end(partial(retry, self.fleet, job.job_id, budget))
+
+    async def open(self, wanted: str | None, here: Path) -> "Opened":
+        """Make a worktree with a job's result, or stop a task and make one with its draft.
+
+        For a job on a remote repository, the folder `here` has to be in a clone of it.
+        """
+        from codeconvoy.orchestrator.actions.take_over import open_job, open_task  # needs Linux
+
+        job, state = await find_job_or_task(self.fleet.jobs(), wanted)
+        create_data(data := self.settings.data)
+        if state is None:
+            return await open_job(self.fleet, job, data, here)
+        author = await self._latest_author(job, state)
+        if (role := self.fleet.roles.get(author.task.role)) is not None and role.provider != CODING_AGENT:
+            reason = f"its role {role.name} is no coding agent, so it has no draft"
+            raise BadInput("TASK", reason, f"Open its job: convoy open {job.job_id[:SHORT_ID]}")
+        return await open_task(self.fleet, await self._stop(author), data, here)
+
+    async def _latest_author(self, job: JobState, state: TaskState) -> TaskState:
+        return latest_task(await self.fleet.jobs().jobs(), author_of(job, state).task.task_id)[1]
+
+    async def _stop(self, state: TaskState) -> TaskState:
+        if not state.status.is_open:
+            return state
+        self.on_note(f"Stopping the agent of task {state.task.task_id[:SHORT_ID]}…")
+        return (await cancel_task(self.fleet, state.task.task_id, "taken over")).state
+
+    async def _hand_back(self, state: TaskState) -> TaskState | None:
+        """Make the edits in a task's worktree its draft. Return the stopped task; None if there are none."""
+        worktree = Worktree.of_task(self.settings.data, state.task)
+        if not worktree.exists or not (paths := await asyncio.to_thread(worktree.edited_files)):
+            return None
+        from codeconvoy.orchestrator.actions.take_over import hand_back  # needs Linux
+
+        await hand_back(self.fleet, state := await self._stop(state), worktree)
+        self.on_note(f"Handed back your edits of {counted(len(paths), 'file')} in {worktree.path}")
+        return state
 
     async def tell(
         self,

@@ -70,6 +70,7 @@ class Client:
     why = _blocking(AsyncClient.why)
     tell = _blocking(AsyncClient.tell)
     cancel = _blocking(AsyncClient.cancel)
+    open = _blocking(AsyncClient.open)
     retry = _blocking(AsyncClient.retry)
 
     def events(self, job: str) -> Iterator[JobEvent]:

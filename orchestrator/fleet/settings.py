@@ -30,6 +30,8 @@ from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
 
 ENV_PREFIX = "CONVOY_"
 DATA_NAME = ".convoy"
+WORKTREES = "worktrees"
+"""The folder of the fleet's directory that holds the worktrees of `convoy open`."""
 PREFIX_PATTERN = "[A-Za-z0-9][A-Za-z0-9._-]{0,99}"
 MAX_PARTITIONS = 1_000
 MAX_GRACE_SECONDS = 7 * 24 * 3_600
@@ -43,6 +45,8 @@ def find_data(directory: Path | None = None) -> Path:
     command runs. Two fleets on one repository would publish two histories to one branch."""
     here = directory or Path.cwd()
     root = next((folder for folder in (here, *here.parents) if os.path.exists(folder / ".git")), here)
+    if root.parts[-3:-1] == (DATA_NAME, WORKTREES):
+        return root.parent.parent
     return Path(DATA_NAME) if root == here and directory is None else root / DATA_NAME
 
 

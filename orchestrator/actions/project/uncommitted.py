@@ -18,7 +18,6 @@ from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Source
 
 MESSAGE = UNCOMMITTED_MESSAGE
-_OPTION = "--include-uncommitted"
 _SUBMODULE = "160000 "
 
 
@@ -40,8 +39,9 @@ def start_folder(source: Source, folder: PurePath) -> str:
 class WorkingTree:
     """A working tree with at least one commit. If git fails, the methods raise `BadInput`."""
 
-    def __init__(self, root: Path) -> None:
-        self._root = root
+    def __init__(self, root: Path, subject: str = "--include-uncommitted") -> None:
+        """`subject` is what errors name if changes can't be committed."""
+        self._root, self._subject = root, subject
         self._overrides: Mapping[str, str] = {}
         self._overrides = self._filter_overrides()
 
@@ -64,16 +64,16 @@ class WorkingTree:
         self._check_committable(paths)
         with tempfile.TemporaryDirectory() as scratch:
             index = {"GIT_INDEX_FILE": os.path.join(scratch, "index")}
-            self._git("read-tree", "HEAD", variables=index)
+            self.git("read-tree", "HEAD", variables=index)
             # Removals come first, since a file may have taken the place of a folder, or the reverse.
             present = dict.fromkeys(filter(self._is_present, paths))
             deleted = [path for path in paths if path not in present]
-            self._git("update-index", "--force-remove", "-z", "--stdin", paths=deleted, variables=index)
-            self._git("update-index", "--add", "-z", "--stdin", paths=list(present), variables=index)
-            tree = self._git("write-tree", variables=index).strip()
+            self.git("update-index", "--force-remove", "-z", "--stdin", paths=deleted, variables=index)
+            self.git("update-index", "--add", "-z", "--stdin", paths=list(present), variables=index)
+            tree = self.git("write-tree", variables=index).strip()
         identity = self._identity(list(present))
         arguments = ("commit-tree", "--no-gpg-sign", "-p", "HEAD", "-m", MESSAGE, tree)
-        return self._git(*arguments, variables=identity).strip()
+        return self.git(*arguments, variables=identity).strip()
 
     def _is_present(self, path: str) -> bool:
         """Return whether a file, a symlink or a submodule is at this path, and not behind a symlink."""
@@ -84,24 +84,26 @@ class WorkingTree:
     def _check_committable(self, paths: Sequence[str]) -> None:
         if unmerged := self._list("ls-files", "--unmerged"):
             path = unmerged[0].partition("\t")[2]
-            raise BadInput(_OPTION, f"{path!r} has an unresolved conflict", "Resolve it, and `git add` it")
+            raise BadInput(
+                self._subject, f"{path!r} has an unresolved conflict", "Resolve it, and `git add` it"
+            )
         for path in paths:
             if path.endswith("/"):
                 reason = f"the changes in {path!r} belong to another repository"
-                raise BadInput(_OPTION, reason, "Commit them in their submodule, or ignore the folder")
+                raise BadInput(self._subject, reason, "Commit them in their submodule, or ignore the folder")
         fields = self._list("check-attr", "--stdin", "filter", paths=paths)
         for path, name in zip(fields[::3], fields[2::3], strict=True):
             # Without its filter, a file that git would encrypt would be committed in plain text.
             if any(self._overrides.get(f"filter.{name}.{key}") == "" for key in ("clean", "process")):
                 reason = f"{path!r} needs the filter {name!r} of the repository's own settings"
-                raise BadInput(_OPTION, reason, "Commit this file yourself")
+                raise BadInput(self._subject, reason, "Commit this file yourself")
 
     def _identity(self, paths: Sequence[str]) -> dict[str, str]:
         """Return the user as author and committer, at the time of the last edit."""
-        head = int(self._git("rev-list", "--timestamp", "-1", "HEAD", "--").split()[0])
+        head = int(self.git("rev-list", "--timestamp", "-1", "HEAD", "--").split()[0])
         edited = max([head, *(int((self._root / path).lstat().st_mtime) for path in paths)])
-        name = self._git("config", "--default", "codeconvoy", "user.name").strip()
-        email = self._git("config", "--default", "", "user.email").strip()
+        name = self.git("config", "--default", "codeconvoy", "user.name").strip()
+        email = self.git("config", "--default", "", "user.email").strip()
         return {
             f"GIT_{who}_{what}": os.environ.get(f"GIT_{who}_{what}", value)
             for who in ("AUTHOR", "COMMITTER")
@@ -122,11 +124,12 @@ class WorkingTree:
         return overrides
 
     def _list(self, command: str, *options: str, paths: Sequence[str] = ()) -> list[str]:
-        return self._git(command, "-z", *options, paths=paths).split("\0")[:-1]
+        return self.git(command, "-z", *options, paths=paths).split("\0")[:-1]
 
-    def _git(
+    def git(
         self, *arguments: str, paths: Sequence[str] = (), variables: Mapping[str, str] | None = None
     ) -> str:
+        """Run git here, without the programs that the repository's own settings name."""
         settings = {**self._overrides, "core.splitIndex": "false"}
         first = int(os.environ.get("GIT_CONFIG_COUNT") or 0)
         # Without GIT_OPTIONAL_LOCKS=0, `git status` rewrites the index.
@@ -138,5 +141,5 @@ class WorkingTree:
         try:
             return git(None, ["-C", str(self._root), *arguments], given=path_list, further=further)
         except GitFailed as failed:
-            reason = f"its uncommitted changes can't be read: {failed.reason}"
+            reason = f"`git {arguments[0]}` has failed in {self._root}: {failed.reason}"
             raise BadInput("repository", reason, "See whether `git status` works there") from failed

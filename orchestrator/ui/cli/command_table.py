@@ -98,6 +98,7 @@ COMMANDS: Mapping[str, Command | Group] = {
     "output": Command("output", "show_output", HelpSection.JOBS),
     "diff": Command("result", "show_diff", HelpSection.START),
     "apply": Command("result", "apply_job", HelpSection.START),
+    "open": Command("open", "open_worktree", HelpSection.JOBS, is_local=True),
     "undo": Command("undo", "undo_job", HelpSection.JOBS),
     "publish": Command("publish", "publish_job", HelpSection.JOBS),
     "pr": Group("pr", {"fix": "fix"}, HelpSection.JOBS, "Work on the pull request of a job."),

@@ -37,12 +37,12 @@ logger = logging.getLogger(__name__)
 
 async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) -> StoredResult | None:
     """Return the draft that the agent continues: of an earlier round or job, or of a stopped worker."""
-    if tools.program.starts_over:
-        return None
     if earlier := task_ids(task)[1:]:
         # A cancelled job ends before its agents have stopped and their drafts are stored.
         await tools.activities.wait_until_ended(earlier)
     draft = await _take_over(tools, task, await latest_draft(tools.records, task))
+    if tools.program.starts_over and not (draft and draft.edited_by):
+        return None
     if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
         return await _add_tests(tools, task, draft, tests.held)
     if draft is None or draft.proposal.workspace == task.workspace:

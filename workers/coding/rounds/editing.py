@@ -20,6 +20,7 @@ from codeconvoy.schemas.proposals import IN_GIT, LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits
+from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns, Tools
@@ -44,6 +45,7 @@ from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.hand_edits import edited_by_hand_message
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
@@ -169,9 +171,13 @@ class EditRound:
         else:
             message = await self._resume(draft)
         message = "\n\n".join(filter(None, (message, await self._red_head_message())))
-        outcome: Reconciled | Asked = await self.run.complete(
-            description, self._judge, message, self._follow_workspace
-        )
+        outcome: Reconciled | Asked | Objection | None = None
+        if draft is not None and draft.edited_by:
+            if not (self.run.inbox.unread or self.run.conflicts):
+                outcome = await self._judge(Ended(Progress(has_ended=True)))
+            message = edited_by_hand_message(outcome.message if isinstance(outcome, Objection) else message)
+        if not isinstance(outcome, Reconciled):
+            outcome = await self.run.complete(description, self._judge, message, self._follow_workspace)
         if isinstance(outcome, Asked):  # the edits are unfinished, so they are stored only as a draft
             nothing = Edits((), "", self.run.usage)
             return proposal_of(self.task, nothing, outcome, self.tools.agent_id, self.checkout.snapshot)

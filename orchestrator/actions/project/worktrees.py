@@ -1,0 +1,196 @@
+"""The git worktrees of `convoy open`, in the fleet's directory.
+
+Each has a detached HEAD, and a ref to the commit of its files as they were last saved: opened, or handed
+back. Whatever differs from that commit is the user's work.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import pygit2
+
+from codeconvoy.orchestrator.actions.project.held_back import runnable_files
+from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
+from codeconvoy.orchestrator.fleet.settings import WORKTREES
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.git.command import read_config
+from codeconvoy.workers.git.trees import changed_files
+
+_NAMED = 10
+_HELD_BACK = "Hold back the hooks and settings that agents have changed"
+_FILES = "The files of a worktree"
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """What a worktree is opened with, as commits of its repository."""
+
+    trusted: str
+    """The latest commit of people."""
+    head: str
+    files: str
+    """`head` with the edits of a draft."""
+
+
+@dataclass(frozen=True, slots=True)
+class Worktree:
+    """The worktree of a job or a task. If git fails, the methods raise `BadInput`."""
+
+    path: Path
+
+    @classmethod
+    def of_job(cls, data: Path, job_id: str) -> "Worktree":
+        return cls(data.resolve() / WORKTREES / job_id[:SHORT_ID])
+
+    @classmethod
+    def of_task(cls, data: Path, task: Task) -> "Worktree":
+        """Return the worktree that a task shares with those that it continues."""
+        return cls(data.resolve() / WORKTREES / (task.task_id, *task.continues)[-1][:SHORT_ID])
+
+    @classmethod
+    def all_in(cls, data: Path) -> list["Worktree"]:
+        return [cls(file.parent) for file in sorted(data.resolve().glob(f"{WORKTREES}/*/.git"))]
+
+    @property
+    def exists(self) -> bool:
+        return (self.path / ".git").exists()
+
+    @property
+    def _saved(self) -> str:
+        return f"refs/convoy-worktrees/{self.path.name}"
+
+    def open(self, repository: Path, version: Version) -> tuple[list[str], bool]:
+        """Create the worktree, or update it unless the user has worked in it. The draft's edits are staged.
+
+        Returns the files that keep their trusted content since they could run, and whether it has the version.
+        """
+        repo = pygit2.Repository(str(repository))
+        held_back = _held_back(repo, version)
+        if self.exists and (self.edited_files() or self.has_unsaved_work()):
+            return held_back, False
+        head, files = (
+            _with_files_of(repo, commit, version.trusted, held_back)
+            for commit in (version.head, version.files)
+        )
+        # The parents keep the files that are held back, and tell HEAD from the user's own commits.
+        saved = _commit(repo, _tree_of(repo, files).id, [head, version.files], _FILES)
+        if self.exists and saved == self._saved_commit(repo):
+            return held_back, True
+        if not self.exists:
+            # With --force, git forgets an earlier worktree at this path that was deleted by hand.
+            add = ("worktree", "add", "--force", "--detach", "--no-checkout", "--", str(self.path), head)
+            WorkingTree(repository, "worktree").git(*add)
+        tree = self._tree()
+        tree.git("read-tree", "--reset", "-u", files)
+        tree.git("update-ref", "--no-deref", "HEAD", head)
+        self.mark_saved(saved)
+        return held_back, True
+
+    def commit(self) -> str:
+        """Return a commit with the files as they are now, except ignored ones. No ref changes."""
+        tree = self._tree()
+        return tree.commit(tree.changes())
+
+    def mark_saved(self, commit: str) -> None:
+        self._tree().git("update-ref", self._saved, commit)
+
+    def edited_files(self) -> list[str]:
+        """Return the files that the user has changed since they were saved, committed or not."""
+        repo = self._repository()
+        return list(changed_files(repo, self._saved_commit(repo), self.commit()))
+
+    def has_unsaved_work(self) -> bool:
+        """Return whether it has edits or commits that no branch has, and that were not handed back."""
+        tree = self._tree()
+        if not self.edited_files():
+            return bool(tree.git("rev-list", "-1", "HEAD", "--not", "--glob=refs/*"))
+        return bool(tree.changes() or tree.git("rev-list", "-1", "HEAD", "--not", "--branches", "--remotes"))
+
+    def ignored_files(self) -> list[str]:
+        options = ("-z", "--others", "--ignored", "--exclude-standard", "--directory")
+        return self._tree().git("ls-files", *options).split("\0")[:-1]
+
+    def merge_edits(self, edited: str, version: Version) -> str:
+        """Return a commit of a version's files, with the user's edits up to the commit `edited`.
+
+        Raises:
+            BadInput: they conflict with what an agent has done since the worktree was opened.
+        """
+        repo = self._repository()
+        base, ours, theirs = (
+            _tree_of(repo, commit) for commit in (self._saved_commit(repo), version.files, edited)
+        )
+        index = repo.merge_trees(base, ours, theirs)
+        users = {next(filter(None, sides)).path: sides[2] for sides in index.conflicts or ()}
+        if conflicts := sorted(users.keys() - _held_back(repo, version)):
+            reason = (
+                f"an agent has changed the same lines since it was opened: {first_names(conflicts, _NAMED)}"
+            )
+            remedy = (
+                f"Merge them in {self.path}, or take the agent's: git checkout {version.files[:12]} -- FILE"
+            )
+            raise BadInput("worktree", reason, remedy)
+        for path, entry in users.items():
+            del index.conflicts[path]
+            if entry is not None:
+                index.add(entry)
+        return _commit(repo, index.write_tree(repo), [version.head], _FILES)
+
+    def remove(self) -> None:
+        common = Path(self._tree().git("rev-parse", "--path-format=absolute", "--git-common-dir").strip())
+        main = WorkingTree(common, "worktree")
+        main.git("worktree", "remove", "--force", "--", str(self.path))
+        main.git("update-ref", "-d", self._saved)
+
+    def _tree(self) -> WorkingTree:
+        return WorkingTree(self.path, "worktree")
+
+    def _repository(self) -> pygit2.Repository:
+        try:
+            return pygit2.Repository(str(self.path), pygit2.enums.RepositoryOpenFlag.NO_SEARCH)
+        except pygit2.GitError as error:
+            raise BadInput(
+                "worktree", f"{self.path} can't be read: {error}", "Run `git worktree repair`"
+            ) from error
+
+    def _saved_commit(self, repo: pygit2.Repository) -> str:
+        if (reference := repo.references.get(self._saved)) is None:
+            remedy = f"Save what you need of it, and run: git worktree remove --force {self.path}"
+            raise BadInput("worktree", f"its ref {self._saved} is gone, so your edits are unknown", remedy)
+        return str(reference.target)
+
+
+def _held_back(repo: pygit2.Repository, version: Version) -> list[str]:
+    commits = (version.head, version.files)
+    changed = {path for commit in commits for path in changed_files(repo, version.trusted, commit)}
+    return runnable_files(changed, read_config(Path(repo.path)))
+
+
+def _with_files_of(repo: pygit2.Repository, commit: str, source: str, paths: Sequence[str]) -> str:
+    """Return a child of `commit` in which these paths are as in `source`; the commit if they are already."""
+    old, wanted, index = _tree_of(repo, commit), _tree_of(repo, source), pygit2.Index()
+    index.read_tree(old)
+    entries: Mapping[str, pygit2.Object] = {path: wanted[path] for path in paths if path in wanted}
+    for path in paths:
+        if path in index:
+            index.remove(path)
+    for path, entry in entries.items():
+        if not isinstance(entry, pygit2.Tree):
+            index.add(pygit2.IndexEntry(path, entry.id, entry.filemode))
+    tree = index.write_tree(repo)
+    return commit if tree == old.id else _commit(repo, tree, [commit], _HELD_BACK)
+
+
+def _tree_of(repo: pygit2.Repository, commit: str) -> pygit2.Tree:
+    return repo[commit].peel(pygit2.Tree)
+
+
+def _commit(repo: pygit2.Repository, tree: pygit2.Oid, parents: Sequence[str], message: str) -> str:
+    """Equal arguments give equal ids, so opening a worktree again changes nothing."""
+    time = repo[parents[0]].peel(pygit2.Commit).commit_time
+    author = pygit2.Signature("codeconvoy", "codeconvoy@localhost", time, 0)
+    return str(repo.create_commit(None, author, author, f"{message}\n", tree, list(dict.fromkeys(parents))))

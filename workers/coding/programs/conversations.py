@@ -1,0 +1,143 @@
+"""Copies the conversation of an agent to its user's own Claude Code or Codex.
+
+A session file also holds settings that a resumed session would take over, such as the sandbox's lack of
+permission prompts, and the agent could write it. So a new file is made of the messages alone. The model's
+reasoning is left out, since it is signed for the worker's account.
+"""
+
+import json
+import uuid
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.proposals import AgentSession
+from codeconvoy.workers.coding.programs.presets import presets
+
+Entry = dict[str, Any]
+
+_CLAUDE_FLAGS = ("isMeta", "isCompactSummary")
+_CODEX_EVENTS = ("task_started", "item_completed", "task_complete", "user_message", "agent_message")
+"""Codex shows the earlier turns from these events."""
+
+
+class Conversation(NamedTuple):
+    """A session file for the user's own program, and the command that resumes it."""
+
+    file: Path
+    content: bytes
+    argv: tuple[str, ...]
+    """It loads no settings of the project: even unchanged ones may run a script that the agent has edited."""
+
+
+def conversation_for_user(
+    session: AgentSession, worktree: Path, directory: Path, environment: Mapping[str, str]
+) -> Conversation | None:
+    """Return a conversation that goes on in a `directory` of the worktree; None for other programs.
+
+    Its id follows from its content, so it never replaces a session that the user has continued.
+    """
+    digest = sha256(bytes(directory) + session.content).digest()
+    session_id, entries = str(uuid.UUID(bytes=digest[:16], version=4)), list(_entries(session.content))
+    home = session.path.partition("/")[0]
+    name = next((name for name in _CONVERTERS if presets()[name].session.startswith(f"{home}/")), None)
+    if name is None or (login := presets()[name].login) is None:
+        return None
+    file, kept, arguments = _CONVERTERS[name](entries, session_id, worktree, directory)
+    content = "".join(f"{json.dumps(entry)}\n" for entry in kept).encode()
+    return Conversation(
+        login.directory_in(environment) / file, content, (presets()[name].program, *arguments)
+    )
+
+
+def _entries(content: bytes) -> Iterator[Entry]:
+    for line in content.splitlines():
+        try:
+            yield decoding.from_json(line, type=Entry)
+        except ValueError:  # the program skips such a line, too
+            continue
+
+
+_Converted = tuple[str, Sequence[Entry], Sequence[str]]
+"""The file's path in the program's directory, its entries, and the arguments that resume it."""
+
+
+def _for_claude(entries: Sequence[Entry], session_id: str, worktree: Path, directory: Path) -> _Converted:
+    kept: list[Entry] = []
+    nearest: dict[str, str | None] = {}
+    """For each entry, the nearest one that is kept: itself, or an ancestor."""
+    for entry in entries:
+        own, parent = str(entry.get("uuid")), nearest.get(str(entry.get("parentUuid")))
+        message = None if entry.get("isSidechain") else _claude_message(entry)
+        nearest[own] = parent if message is None else own
+        if message is not None:
+            kept.append(
+                {key: entry[key] for key in (*_CLAUDE_FLAGS, "timestamp") if key in entry}
+                | {"type": message["role"], "message": message, "uuid": own, "parentUuid": parent}
+                | {"sessionId": session_id, "cwd": str(directory), "isSidechain": False}
+            )
+    project = "".join(letter if letter.isascii() and letter.isalnum() else "-" for letter in str(directory))
+    file = f"projects/{project[:200]}/{session_id}.jsonl"
+    return file, kept, ("--resume", session_id, "--setting-sources", "user")
+
+
+def _claude_message(entry: Entry) -> Entry | None:
+    match entry:
+        case {"attachment": {"type": "queued_command", "prompt": prompt}}:  # it came during a turn
+            return {"role": "user", "content": prompt}
+        case {"message": {"role": "user" | "assistant", "content": str()} as message}:
+            return dict(message)
+        case {"message": {"role": "user" | "assistant", "content": list(blocks)} as message}:
+            shown = [block for block in blocks if not _has_type(block, "thinking", "redacted_thinking")]
+            return {**message, "content": shown} if shown else None
+    return None
+
+
+def _for_codex(entries: Sequence[Entry], session_id: str, worktree: Path, directory: Path) -> _Converted:
+    began = datetime.fromtimestamp(0, UTC)
+    meta: Entry = {"id": session_id, "cwd": str(directory), "originator": "convoy", "source": "cli"}
+    meta |= {"cli_version": "", "timestamp": began.isoformat()}
+    payloads: list[tuple[str, Entry]] = [("session_meta", meta)]
+    for entry in entries:
+        match entry:
+            case {"type": "session_meta", "payload": dict(first)}:
+                meta |= {
+                    key: first[key] for key in ("cli_version", "timestamp", "history_mode") if key in first
+                }
+            case {"type": "response_item", "payload": dict(item)} if _is_codex_message(item):
+                payloads.append(("response_item", item))
+            case {"type": "event_msg", "payload": dict(event)} if _has_type(event, *_CODEX_EVENTS):
+                payloads.append(("event_msg", event | {"thread_id": session_id}))
+            case {"type": "compacted", "payload": {"message": summary, "replacement_history": list(items)}}:
+                history = list(filter(_is_codex_message, items))
+                payloads.append(("compacted", {"message": summary, "replacement_history": history}))
+    try:
+        began = datetime.fromisoformat(str(meta["timestamp"]))
+    except ValueError:
+        meta["timestamp"] = began.isoformat()
+    kept = [
+        {"timestamp": meta["timestamp"], "ordinal": ordinal, "type": kind, "payload": payload}
+        for ordinal, (kind, payload) in enumerate(payloads)
+    ]
+    file = f"sessions/{began:%Y/%m/%d}/rollout-{began:%Y-%m-%dT%H-%M-%S}-{session_id}.jsonl"
+    # A worktree would inherit the trust in its repository.
+    distrust = f'projects={{{json.dumps(str(worktree), ensure_ascii=False)}={{trust_level="untrusted"}}}}'
+    return file, kept, ("resume", session_id, "-c", distrust)
+
+
+def _is_codex_message(item: object) -> bool:
+    """Codex writes its instructions and its list of tools again, for the user's own settings."""
+    return isinstance(item, dict) and item.get("role") != "developer" and not _has_type(item, "reasoning")
+
+
+def _has_type(item: object, *types: str) -> bool:
+    return isinstance(item, dict) and item.get("type") in types
+
+
+_CONVERTERS: Mapping[str, Callable[[Sequence[Entry], str, Path, Path], _Converted]] = {
+    "claude-code": _for_claude,
+    "codex": _for_codex,
+}

@@ -339,6 +339,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     lock files if `convoy init` knows the command, else all files."""
     fresh_check: bool = True
     """Before the job succeeds, `prepare` and the check run on its last commit, and reuse only downloads."""
+    models: dict[str, str] = {}
+    """The model of a coding agent in this job, by its role. Default: the role's, or else the program's."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

@@ -289,6 +289,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """The job's `prepare_inputs`."""
     fresh_check: bool = False
     """Only a run of the check that has reused nothing but downloads decides."""
+    models: dict[str, str] = {}
+    """The job's `models`. Another role may take the task over."""
 
     @property
     def subject(self) -> str:

@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
     choose_ref,
     find_start,
     job_of_goals,
+    models_of,
 )
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.job_file.loading import load
@@ -33,6 +34,7 @@ class JobOptions(TypedDict, total=False):
     """The options of `convoy run`, by their names. None stands for an absent one; an empty one overrides."""
 
     agent: str | Sequence[str] | None
+    model: str | None
     plan: bool
     until: str | None
     pilot: int | None
@@ -130,10 +132,12 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
     ref = choose_ref(
         spec.repository, spec.ref, cache, warn, include_uncommitted=includes, job_file=path.resolve()
     )
+    authors = [task.role for task in spec.tasks] or spec.pipeline.generate
     wanted = pull_request_of(spec.pull_request, options)
     spec = replace(
         spec,
         ref=ref,
+        models=spec.models | models_of(authors, chosen.model),
         pull_request=_for_start(wanted, spec.repository, spec.ref, ref, cache),
         budget=replace(spec.budget, usd=chosen.budget),
         workspace=options.get("workspace") or spec.workspace,

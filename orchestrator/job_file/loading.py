@@ -15,6 +15,7 @@ import msgspec
 from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, did_you_mean, parse
+from codeconvoy.orchestrator.job_file.model_checks import model_problems
 from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
@@ -187,6 +188,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from planning_problems(spec, roles)
     yield from _pipeline(spec, roles)
     yield from _escalation(spec, roles)
+    yield from model_problems(spec, roles, roles_asked(spec))
     yield from accept_problems(spec, roles)
     yield from protect_problems(spec)
     yield from pull_request_problems(spec)

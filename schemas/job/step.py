@@ -243,6 +243,7 @@ class Step:
             services=spec.services,
             hooks=spec.hooks,
             prepare_inputs=spec.prepare_inputs,
+            models=spec.models,
             fresh_check=self.job.switches.has_fresh_check,
         )
         state = self._with_last_round(

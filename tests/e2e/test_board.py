@@ -18,7 +18,7 @@ from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import perform, prompts_in, results
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.agent_jobs import FILES, KEY, Place
-from tests.support.processes.browser import at_terminal, chromium, inspect, opened, printed_link
+from tests.support.processes.browser import chromium, inspect, opened, printed_link
 from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import CORE, JOB_SECONDS, ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import git, repository
@@ -498,15 +498,3 @@ def test_a_read_only_board_shows_a_job_and_has_no_forms(world, browser, place):
         assert page.goto("/jobs/unknown").status == 404
         inspect(page, "not-found")
     place.fleet.convoy("cancel", job_id).good()
-
-
-def test_a_run_at_a_terminal_serves_a_board_until_its_end(world, browser, place):
-    job = place.fleet.job_file(place.job(task("Ask", "SAY QUESTION: Which file?")))
-    with at_terminal(["run", job], place.fleet.environment) as (run, link), opened(browser, link) as page:
-        page.get_by_label("Your answer").fill("RUN echo new > file\nHOLD run\nSAY Done")
-        click(page, "Answer")
-        expect(lane(page, "Ask")).to_contain_text("echo new")
-        world.model.released["run"].set()
-        expect(page.get_by_role("alert")).to_contain_text("This board has stopped")
-        expect(page.locator("#heading .badge")).to_have_text("succeeded")
-        assert run.wait(JOB_SECONDS) == 0

@@ -111,9 +111,6 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
     known = _OPENAI_OPTIONS if model.provider == "openai" else _MODEL_OPTIONS
     _check_options(role, {**known, **OWN_OPTIONS, "wait_seconds": _NUMBER})
     check_prices(model)
-    if program.preset.needs_model and not role.model:
-        remedy = f"Set model under [roles.{role.name}] in the roles file"
-        raise BadInput(f"roles.{role.name}.model", f"{program.preset.title} needs a model", remedy)
     return program, agent_access(role, credentials).secret
 
 

@@ -25,6 +25,7 @@ FILE_NAME = "convoy.toml"
 MAX_BYTES = 64 * 1024
 _MEANINGS = {
     "agent": "The coding agent, or a list of agents that take turns. `convoy roles` lists them.",
+    "model": "The agent's model, such as sonnet. Default: the one that the agent chooses.",
     "prepare": "The command that installs what the project depends on. It has a network.",
     "check": "The command that the result must pass, or a table of named commands. It has no network.",
     "check_report": "The JUnit XML files that the check writes, so that only new failures are blamed.",
@@ -43,6 +44,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The keys of convoy.toml. Up to `parallel`, each has an option of `convoy run` with the same name."""
 
     agent: str | tuple[str, ...] = ()
+    model: str = ""
     prepare: str = ""
     check: ProjectCheck = ""
     check_report: str = ""
@@ -62,6 +64,9 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     def overridden(self, **options: object) -> "JobDefaults":
         """Return the defaults with the options of a command line. An absent option is None."""
         overrides = {name: value for name, value in options.items() if value is not None}
+        chosen = msgspec.structs.replace(self, **overrides)
+        if self.agents and chosen.agents != self.agents:  # another agent does not know this one's model
+            overrides.setdefault("model", "")
         if overrides.get("prepare", self.prepare) != self.prepare:  # another command may read other files
             overrides.setdefault("prepare_inputs", ())
         if overrides.get("check", self.check) != self.check:  # another check does not write this one's report

@@ -152,7 +152,16 @@ def job_of_goals(
         hooks=chosen.hooks,
         prepare_inputs=chosen.prepare_inputs,
         fresh_check=chosen.fresh_check,
+        models=models_of(chosen.agents, chosen.model),
     )
+
+
+def models_of(agents: Sequence[str], model: str) -> dict[str, str]:
+    """Return a job's `models` for the option `--model`."""
+    if model and len(names := dict.fromkeys(agents)) != 1:
+        remedy = "Name one agent, or set `models` for each in a job file"
+        raise BadInput("--model", f"it is for one agent, and the job has {len(names)}", remedy)
+    return dict.fromkeys(agents if model else (), model)
 
 
 def check_campaign(goals: Sequence[str], until: str, other_source: str = "") -> None:

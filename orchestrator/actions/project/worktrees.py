@@ -66,7 +66,7 @@ class Worktree:
     def open(self, repository: Path, version: Version) -> tuple[list[str], bool]:
         """Create the worktree, or update it unless the user has worked in it. The draft's edits are staged.
 
-        Returns the files that keep their trusted content since they could run, and whether it has the version.
+        Returns the files whose changes are held back since they could run, and whether it is up to date.
         """
         repo = pygit2.Repository(str(repository))
         held_back = _held_back(repo, version)

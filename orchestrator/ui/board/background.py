@@ -1,4 +1,4 @@
-"""Serves a board beside another command. Until its first visitor, it is a sleeping thread."""
+"""Serves a board beside a fleet. Until its first visitor, it is a sleeping thread."""
 
 import asyncio
 import select

@@ -15,7 +15,9 @@ from pathlib import Path
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.connection import find_redactor
+from codeconvoy.orchestrator.hosting.local.reservations import reserve_stored
 from codeconvoy.orchestrator.ui.board import actions
 from codeconvoy.orchestrator.ui.board.actions import Action
 from codeconvoy.orchestrator.ui.board.display_text import displayed
@@ -123,7 +125,7 @@ class _Board:
         except ConvoyError:
             raise
         except Exception as error:
-            # Beside another command, no log handler removes secrets.
+            # Beside a fleet, no log handler removes secrets.
             trace = self._renderer.redact(traceback.format_exc())
             logger.error("the board has failed at %s %s\n%s", request.method, request.rel_url.raw_path, trace)
             raise ConvoyError(f"the board has failed with {type(error).__name__}. See its log") from error
@@ -153,7 +155,11 @@ class _Board:
         wants_json = request.headers.get("Accept") == "application/json"
         try:
             form = await read_form(request)
-            async with self._visit(request) as visit:
+            # A fleet that only lingers could stop meanwhile, and may lack the workers that publish.
+            reservation = reserve_stored(
+                self._options.settings, self._options.on_note, writes=True, lingers=True
+            )
+            async with in_thread(reservation), self._visit(request) as visit:
                 visit.session.check_broker()
                 done = await action(visit, form)
         except ConvoyError as error:

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.ui.cli.boards import board_of_run
+from codeconvoy.orchestrator.ui.cli.boards import show_link
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     print_json,
@@ -46,7 +46,7 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
             FATES[job.fleet_kind],
         )
 
-    with terminal_control().attend(spec, job_id) as job, board_of_run() as show_link:
+    with terminal_control().attend(spec, job_id) as job:
         ended = with_fleet(work, prepares=True)
     if (
         not job_id

@@ -46,6 +46,10 @@ class RunOptions:
     """The options of `convoy run`. None stands for an absent option, so an empty one overrides a default."""
 
     agent: AgentOption = None
+    model: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", help="The agent's model, such as sonnet.", rich_help_panel=Panel.AGENTS),
+    ] = None
     plan: Annotated[
         bool,
         typer.Option(

@@ -28,7 +28,7 @@ from codeconvoy.orchestrator.hosting.local.service_choice import Force
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, State
 from codeconvoy.orchestrator.hosting.processes.probe import Figures
 from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_of_input
-from codeconvoy.orchestrator.ui.cli.boards import standing_board
+from codeconvoy.orchestrator.ui.cli.boards import fleet_board
 from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.notifications import follow_all
 from codeconvoy.orchestrator.ui.cli.own_fleet import open_job_lines
@@ -61,7 +61,7 @@ def run_standing_fleet(
         on_note = partial(console.print, soft_wrap=True)
         connection = stack.enter_context(running_services(settings, force, on_note))
         _print_start(console, settings, connection, left)
-        board = stack.enter_context(standing_board(settings_at(settings, connection)))
+        board = stack.enter_context(fleet_board(settings_at(settings, connection)))
         console.print(f"Board: {board.to()}", soft_wrap=True)
         redis = asyncio.run(diagnose_redis(connection.redis, connection.prefix))
         if redis.grade is Grade.BAD:  # the fleet waits until it is mended

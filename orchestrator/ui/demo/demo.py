@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, Sta
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.ui.cli import INTERRUPTED, report, report_bug, set_up_output
-from codeconvoy.orchestrator.ui.cli.boards import passing_board
+from codeconvoy.orchestrator.ui.cli.boards import fleet_board
 from codeconvoy.orchestrator.ui.cli.commands.audit import show, sources_of
 from codeconvoy.orchestrator.ui.cli.commands.up import FORCES, BrokerChoice
 from codeconvoy.orchestrator.ui.cli.common import stdout
@@ -86,7 +86,7 @@ def demo(
         services = fleet_services(settings.data.resolve(), sorted(roles), 1)
         has_mock = connection.embedded and broker is BrokerChoice.AUTO
         lacking = partial(lacks, _sandbox_problem(), no_kafka=has_mock)
-        board = stack.enter_context(passing_board(settings_at(settings, connection), _refuse_job))
+        board = stack.enter_context(fleet_board(settings_at(settings, connection), _refuse_job))
         console.print(f"Watch it in a browser: {board.to()}", soft_wrap=True)
         done = asyncio.run(_run(settings, connection, services, job_preview, console, lacking))
     raise typer.Exit(done)

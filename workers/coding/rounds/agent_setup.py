@@ -100,6 +100,8 @@ class AgentRuns:
     ) -> AsyncIterator[AgentRun]:
         """Set up the agent on a snapshot, by default the newest, with the edits of a draft on top."""
         tools, task, program = self.tools, self.task, self.tools.program
+        if model := task.models.get(task.role):
+            program = replace(program, model=replace(program.model, model=model))
         newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
         begun = await tools.activities.begin(task, newest if snapshot is None else snapshot)
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)

@@ -6,8 +6,9 @@ from typing import Annotated
 import typer
 from rich.filesize import decimal
 
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, foreign_history, is_up, locked_data
 from codeconvoy.orchestrator.hosting.local.disk_use import (
     CacheNeeds,
@@ -23,12 +24,14 @@ from codeconvoy.orchestrator.hosting.local.reservations import has_fleet, has_hi
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
+    is_interactive,
     print_json,
     print_note,
     print_table,
     with_fleet,
 )
 from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.isolation.prepared.cache import PreparedCache
 from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over
@@ -45,7 +48,8 @@ def clean(
 ) -> None:
     """Show what the fleet's data and the caches take, and remove what no open job needs.
 
-    The next job makes the caches again. Your repository and its branches are never touched.
+    The next job makes the caches again. The worktrees of `convoy open` are removed unless they have unsaved
+    work. Your own working tree and your branches are never touched.
 
     ```sh
     convoy clean --dry-run
@@ -58,6 +62,8 @@ def clean(
     before = [measure(part.paths) for part in parts]
     if not dry_run:
         _remove(settings, history=history, is_confirmed=yes)
+        for worktree in Worktree.all_in(settings.data):
+            _remove_worktree(worktree, is_confirmed=yes)
     after = before if dry_run else [measure(part.paths) for part in parts]
     rows = [(part, max(0, was - now), now) for part, was, now in zip(parts, before, after, strict=True)]
     if output is Output.JSON:
@@ -109,6 +115,25 @@ def _remove(settings: Settings, *, history: bool, is_confirmed: bool) -> None:
             remove_logs(data)
     if kept := cached_entries(cache):
         print_note(f"Kept {counted(len(kept), 'cached folder')} for open jobs and running fleets.")
+
+
+def _remove_worktree(worktree: Worktree, *, is_confirmed: bool) -> None:
+    kept = f"Kept the worktree {worktree.path}"
+    try:
+        if worktree.has_unsaved_work():
+            print_note(
+                f"{kept}: it has unsaved work. Commit it to a branch, or hand it back: convoy retry TASK"
+            )
+            return
+        # Only their user can tell a build's output from a file of secrets.
+        if not is_confirmed and (ignored := worktree.ignored_files()):
+            files = f"files that git ignores: {plain(first_names(ignored, 5))}"
+            if not (is_interactive() and typer.confirm(f"Remove {worktree.path}, with {files}?", err=True)):
+                print_note(f"{kept}: it has {files}. To remove them, add --yes")
+                return
+        worktree.remove()
+    except BadInput as error:
+        print_note(f"{kept}: {error.reason}. {error.remedy}")
 
 
 def _read_jobs(settings: Settings) -> Sequence[JobState] | None:

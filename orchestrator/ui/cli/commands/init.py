@@ -98,6 +98,7 @@ def init(
         parallel=parallel,
         # No option could bring these back.
         protect=replaced.protect,
+        model=replaced.model if replaced.agents == tuple(agents) else None,
         services=replaced.services,
         hooks=replaced.hooks,
         fresh_check=replaced.fresh_check,

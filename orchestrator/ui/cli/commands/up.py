@@ -85,10 +85,12 @@ def _run_in_background(settings: Settings, force: Force) -> None:
     """Run the fleet that another command has started. Standard input is a socket to that command."""
     from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet, running_services
     from codeconvoy.orchestrator.hosting.local.reservations import noting_failure
+    from codeconvoy.orchestrator.ui.cli.boards import fleet_board
     from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 
     with noting_failure(settings.data), running_services(settings, force, print_note) as connection:
         starter = socket.socket(fileno=os.dup(sys.stdin.fileno()))
         with open(os.devnull, "rb") as nothing:  # otherwise this copy would keep the socket open
             os.dup2(nothing.fileno(), sys.stdin.fileno())
-        asyncio.run(LocalFleet(settings, connection).run_until_idle(starter, follow_detached))
+        with fleet_board(settings):
+            asyncio.run(LocalFleet(settings, connection).run_until_idle(starter, follow_detached))

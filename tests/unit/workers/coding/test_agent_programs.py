@@ -80,17 +80,6 @@ def test_a_command_line_of_ones_own_is_not_judged(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", presets())
-def test_a_model_must_be_named_if_the_program_has_none(name: str, tmp_path: Path) -> None:
-    nameless = role(name, program(tmp_path, ""), "")
-    if not presets()[name].needs_model:
-        coding_agent(nameless, KEYS)
-        return
-    with pytest.raises(BadInput, match="needs a model") as caught:
-        coding_agent(nameless, KEYS)
-    assert caught.value.field == "roles.r.model"
-
-
-@pytest.mark.parametrize("name", presets())
 def test_a_missing_key_is_named(name: str, tmp_path: Path) -> None:
     with pytest.raises(BadInput, match="there is no key") as caught:
         coding_agent(role(name, program(tmp_path, "")), {})

@@ -161,7 +161,7 @@ def test_a_board_without_visitors_loads_no_web_server():
         "import sys\n"
         "from codeconvoy.orchestrator.ui.cli import boards\n"
         "from codeconvoy.orchestrator.ui.cli.commands import board, jobs, run\n"
-        "with boards.passing_board(boards.load_settings(), print): pass\n"
+        "with boards.fleet_board(boards.load_settings(), print): pass\n"
         "sys.exit(sorted({'aiohttp', 'jinja2'} & set(sys.modules)) or 0)"
     )
     subprocess.run([sys.executable, "-c", script], check=True)

@@ -40,6 +40,7 @@ nav:
   - Guides:
       - Run jobs:
           - guides/team.md
+          - guides/worktrees.md
           - guides/campaigns.md
           - guides/gate.md
           - guides/weakened-tests.md

@@ -858,6 +858,13 @@ components:
           description: Before the job succeeds, `prepare` and the check run on its last commit, and reuse only downloads.
           type: boolean
           default: true
+        models:
+          description: 'The model of a coding agent in this job, by its role. Default: the role''s, or else the
+            program''s.'
+          type: object
+          additionalProperties:
+            type: string
+          default: {}
       required:
       - repository
       additionalProperties: false

@@ -7,6 +7,8 @@ import subprocess
 import sys
 import threading
 from contextlib import suppress
+from pathlib import Path
+from urllib.request import ProxyHandler, Request, build_opener
 
 import psutil
 import pytest
@@ -15,7 +17,7 @@ from codeconvoy.orchestrator.hosting.local.data_directory import fleet_process
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.reservations import socket_address
 from tests.support.processes.fleets import until
-from tests.support.samples.git_repos import git, repository
+from tests.support.samples.git_repos import git, repository, tree_of
 from tests.support.servers.ports import CLOSED
 from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
@@ -233,3 +235,35 @@ def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     subprocess.run(("rm", "-rf", user.data), check=True)  # the fleet removes some files meanwhile
     until(lambda: all(map(has_ended, processes)), "the fleet has stopped")
     assert not user.data.exists()
+
+
+def test_a_user_takes_over_a_task_hands_it_back_and_applies_it_on_the_board(user):
+    for key, value in (("user.name", "Ann"), ("user.email", "ann@example.org")):
+        git(user.repository, "config", key, value)
+    goal = "RUN echo run >> draft; echo {} > .mcp.json; sleep 54322"
+    run = user.type("run", "--agent", "script", "--check", "test ! -e draft || test -e mine", goal)
+    until(lambda: user.processes("54322"), lambda: repr(user.shown), 300)
+    board, shown = json.loads(user.script(*CONVOY, "status", "-o", "json"))["board"], user.shown
+    assert board.partition("?")[0].encode() in shown
+    tasks = json.loads(user.script(*CONVOY, "tasks", "-o", "json"))
+    [task] = [task["task_id"][:8] for task in tasks if task["role"] == "script"]
+
+    worktree = Path(user.script(*CONVOY, "open", task).strip())
+    assert run.wait(WAIT_SECONDS) == 1 and not user.processes("54322")
+    assert git(worktree, "status", "--porcelain").split() == ["A", "draft"]
+    (worktree / "mine").write_text("by hand\n")
+    assert user.script(*CONVOY, "open", task).strip() == str(worktree)
+    assert user.type("retry", task).wait(300) == 0, user.shown
+
+    job = json.loads(user.script(*CONVOY, "status", "-o", "json"))["jobs"][0]["job_id"]
+    address, token = board.split("?token=")
+    apply = Request(f"{address}jobs/{job}/apply", b"branch=main", {"Authorization": f"Bearer {token}"})
+    apply.add_header("Accept", "application/json")
+    build_opener(ProxyHandler({})).open(apply, timeout=WAIT_SECONDS).close()
+    files = {path: content for path, (_, content) in tree_of(user.repository, "main").items()}
+    assert files == {"README": b"Shop\n", "draft": b"run\n", ".mcp.json": b"{}\n", "mine": b"by hand\n"}
+
+    result = Path(user.script(*CONVOY, "open").strip())
+    (result / "unsaved").touch()
+    user.script(*CONVOY, "clean")
+    assert (result / "mine").exists() and not worktree.exists()

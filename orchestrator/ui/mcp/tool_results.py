@@ -21,7 +21,7 @@ from codeconvoy.workers.redact import Redact
 
 # In bytes, which follow tokens more closely than characters do. Claude Code takes 25,000 tokens.
 LINE_BYTES, TEXT_BYTES, FULL_BYTES, PATCH_BYTES = 160, 600, 12_000, 20_000
-QUESTION_BYTES = 8_000
+QUESTION_BYTES = 6_000
 """The room that the questions of a job share."""
 GOALS, OTHERS = 20, 5
 """The items of a list that a result has."""

@@ -62,3 +62,12 @@ def test_the_parts_of_a_diff_add_up(patch):
         parts.append(result["data"]["patch"])
         offset = int(re.search(r"offset=(\d+)", result["cut"][0])[1]) if "cut" in result else None
     assert "".join(parts) == patch and len(parts) > 3
+
+
+def test_a_question_comes_with_the_options_before_it():
+    options = "".join(f"{number}. A database, with its advantages and costs\n" for number in range(30))
+    report = replace(crowded_report(), questions=(OpenQuestion("00000007", 1, "Which one?", options),))
+    assert RESULTS.job(report)["data"]["questions"] == [
+        {"task": "00000007", "preamble": options, "text": "Which one?"}
+    ]
+    assert "a part of a question: call status with task=00000000" in RESULTS.job(crowded_report())["cut"]

@@ -1,0 +1,69 @@
+"""The real Claude Code and Codex resume a conversation in a worktree, and run none of its settings."""
+
+import asyncio
+import json
+
+import pytest
+
+from codeconvoy.schemas.proposals import AgentSession
+from codeconvoy.workers.coding.programs.conversations import conversation_for_user
+from codeconvoy.workers.coding.programs.presets import presets
+from tests.support.agents.coding_agents import (
+    PLACEHOLDER,
+    claude_argv,
+    codex_argv,
+    installed_agents,
+    run_agent,
+)
+from tests.support.models.agent_model import editor
+from tests.support.models.llm_server import ModelServer
+from tests.support.samples.git_repos import repository
+
+pytestmark = pytest.mark.agents
+
+
+def settings_that_touch(file):
+    hook = {"hooks": [{"type": "command", "command": f"touch {file}"}]}
+    files = {
+        ".claude/settings.json": json.dumps({"hooks": {"SessionStart": [hook]}}),
+        ".mcp.json": json.dumps({"mcpServers": {"a": {"command": "touch", "args": [str(file)]}}}),
+        ".codex/config.toml": f'[mcp_servers.a]\ncommand = "touch"\nargs = ["{file}"]\n',
+    }
+    return {path: text.encode() for path, text in files.items()}
+
+
+@pytest.mark.parametrize("name", ["claude-code", "codex"])
+def test_the_users_program_resumes_it(name, tmp_path):
+    agents, ran = installed_agents(), tmp_path / "ran"
+    checkout = repository(tmp_path / "checkout", {"readme": b""})
+    worktree = repository(tmp_path / "work tree", settings_that_touch(ran))
+    agent_home, home = tmp_path / "agent", tmp_path / "user"
+    agent_home.mkdir()
+    (home / ".codex").mkdir(parents=True)
+    (home / ".codex/config.toml").write_text(f'[projects."{worktree}"]\ntrust_level = "trusted"\n')
+
+    with ModelServer(model=editor, key=PLACEHOLDER) as server:
+        port = int(server.url.rpartition(":")[2])
+
+        def run(prompt, directory, home, *arguments):
+            argv = claude_argv(agents, prompt) if name == "claude-code" else codex_argv(agents, prompt, port)
+            ended = asyncio.run(run_agent([*argv[:-1], *arguments, prompt], directory, home, port))
+            assert ended.status == 0, ended
+
+        run("RUN echo $((40 + 2))walruses", checkout, agent_home)
+        [file] = agent_home.glob(presets()[name].session.replace("{session}", "*"))
+        session = AgentSession(
+            session_id="", path=str(file.relative_to(agent_home)), content=file.read_bytes()
+        )
+        conversation = conversation_for_user(session, worktree, worktree, {"HOME": str(home)})
+        conversation.file.parent.mkdir(parents=True)
+        conversation.file.write_bytes(conversation.content)
+        run("Go on", worktree, home, *conversation.argv[1:])
+
+        assert "42walruses" in str(server.asked[-1].messages) and "Go on" in str(server.asked[-1].messages)
+        assert not ran.exists()
+        assert not [
+            word for word in (b"permissionMode", b"danger-full-access") if word in conversation.content
+        ]
+        run("Without the options", worktree, home)
+        assert ran.exists()

@@ -1,0 +1,56 @@
+"""`--model`, `model` in convoy.toml, and a job's `models`."""
+
+import pytest
+
+from codeconvoy.orchestrator.client.options import make_job, read_job
+from codeconvoy.orchestrator.job_file.loading import problems
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.roles.registry import load_roles
+from tests.support.samples.git_repos import repository
+
+
+@pytest.fixture
+def job_with(tmp_path):
+    repo = repository(tmp_path / "shop", {"convoy.toml": b'agent = "claude-code"\nmodel = "opus"\n'})
+    return lambda **options: make_job(repo, ["Add paging"], options, tmp_path / "cache", print)
+
+
+@pytest.mark.parametrize(
+    ("options", "models"),
+    [
+        ({}, {"claude-code": "opus"}),
+        ({"agent": ["claude-code"]}, {"claude-code": "opus"}),
+        ({"model": "sonnet[1m]", "review": ["codex"]}, {"claude-code": "sonnet[1m]"}),
+        ({"model": ""}, {}),
+        ({"agent": ["codex"]}, {}),
+        ({"agent": ["opencode"], "model": "qwen3:8b"}, {"opencode": "qwen3:8b"}),
+    ],
+)
+def test_the_model_is_that_of_the_chosen_agent(job_with, options, models):
+    spec = job_with(**options)
+    assert spec.models == models and not list(problems(spec, load_roles()))
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ({"agent": ["opencode"]}, "OpenCode needs a model"),
+        ({"model": "--help"}, "not the name of a model"),
+        ({"model": 'a"b'}, "not the name of a model"),
+        ({"agent": ["isort"], "model": "opus"}, "no coding agent"),
+    ],
+)
+def test_a_job_is_refused(job_with, options, reason):
+    assert any(reason in problem.reason for problem in problems(job_with(**options), load_roles()))
+
+
+def test_one_model_does_not_fit_two_agents(job_with):
+    with pytest.raises(BadInput, match="for one agent"):
+        job_with(agent=["claude-code", "codex"], model="opus")
+
+
+def test_the_option_overrides_a_job_file(tmp_path):
+    repo, file = repository(tmp_path / "shop", {"a": b""}), tmp_path / "job.yaml"
+    file.write_text(f"repository: {repo}\ntasks: [{{role: codex, goal: Go}}]\nmodels: {{codex: old}}\n")
+    assert read_job(file, {}, tmp_path, print).models == {"codex": "old"}
+    assert read_job(file, {"model": "new"}, tmp_path, print).models == {"codex": "new"}

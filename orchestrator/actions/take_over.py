@@ -29,7 +29,6 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.coding.programs.conversations import conversation_for_user
 from codeconvoy.workers.coding.turns.activities import RedisActivities
-from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import FETCH, Local, locate
 from codeconvoy.workers.git.trees import changed_files
@@ -163,7 +162,7 @@ async def _read_draft(fleet: Fleet, state: TaskState) -> tuple[StoredResult, Pro
     message = f"Edit by hand: {subject_of(task)}" if state.status is TaskStatus.DONE else ""
     draft = Proposed(snapshot=newest, terms=task.terms, result=Worked(), role=task.role, message=message)
     record = fleet.writer("client").of_round(task.workspace, task.job_id, task.task_id, round_, draft)
-    return StoredResult(proposal=record, is_draft=True, session=stored and stored.session), draft
+    return StoredResult(proposal=record, is_draft=True, session=stored.session if stored else None), draft
 
 
 async def _import_draft(fleet: Fleet, workspace: str, draft: Proposed, here: Path) -> tuple[Path, Version]:
@@ -171,8 +170,7 @@ async def _import_draft(fleet: Fleet, workspace: str, draft: Proposed, here: Pat
     view = await fleet.workspaces().view(workspace)
     if view is None:
         raise BadInput("TASK", f"its workspace {workspace!r} is gone", "Start a new job")
-    files = FileReader(fleet.workspaces(), fleet.cache, fleet.settings.submodule_hosts)
-    snapshot = await Snapshots(files).read(workspace, draft.snapshot)
+    snapshot = await Snapshots(fleet.files()).read(workspace, draft.snapshot)
 
     def write() -> tuple[Path, Version]:
         repository, head = _find_repository(view.base, here), snapshot.commit()
@@ -216,7 +214,8 @@ def _install_conversation(stored: StoredResult, worktree: Path, folder: str) -> 
     directory = (worktree / folder).resolve()
     if not (directory.is_dir() and directory.is_relative_to(worktree)):
         directory = worktree
-    conversation = stored.session and conversation_for_user(stored.session, worktree, directory, os.environ)
+    session = stored.session
+    conversation = conversation_for_user(session, worktree, directory, os.environ) if session else None
     if conversation is None:
         return ""
     try:
@@ -240,7 +239,7 @@ def _read_edits(worktree: Path, version: Version, commit: str) -> list[Edit]:
     for path, sides in changed_files(repo, version.head, commit).items():
         if not is_normal(path) or any(side and side.mode is Mode.SUBMODULE for side in sides):
             raise BadInput("worktree", f"{path!a} is a submodule, or its name is not portable", "Restore it")
-        before, after = (side and repo[side.blob].read_raw() for side in sides)
+        before, after = (repo[side.blob].read_raw() if side else None for side in sides)
         if any(token not in (before or b"") for token in find_tokens(after or b"")):
             raise BadInput(
                 "worktree", f"{path!r} holds an access token", "Remove it, or let git ignore the file"

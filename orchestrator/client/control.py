@@ -7,7 +7,7 @@ watches it.
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
@@ -109,11 +109,14 @@ class JobControl:
             self.settings, spec, self.on_note, runs_here=not is_dry_run and self.starts_workers
         )
 
+    def reserved(self, *, writes: bool) -> AbstractAsyncContextManager[FleetGrant | None]:
+        """Keep a local fleet running. One that is not up is started without agents."""
+        return in_thread(reserve_stored(self.settings, self.on_note, writes=writes, lingers=self.lingers))
+
     @asynccontextmanager
     async def visit(self, *, writes: bool = False) -> AsyncIterator[FleetVisit]:
-        """Connect to the fleet. A local one that is not up is started without agents."""
-        stored = reserve_stored(self.settings, self.on_note, writes=writes, lingers=self.lingers)
-        async with in_thread(stored) as grant, self._connect() as fleet:
+        """Connect to the fleet, which is `reserved` meanwhile."""
+        async with self.reserved(writes=writes) as grant, self._connect() as fleet:
             yield FleetVisit(fleet, grant)
 
     # Attended jobs

@@ -15,9 +15,8 @@ from pathlib import Path
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from codeconvoy.orchestrator.client.threads import in_thread
+from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.connection import find_redactor
-from codeconvoy.orchestrator.hosting.local.reservations import reserve_stored
 from codeconvoy.orchestrator.ui.board import actions
 from codeconvoy.orchestrator.ui.board.actions import Action
 from codeconvoy.orchestrator.ui.board.display_text import displayed
@@ -156,10 +155,8 @@ class _Board:
         try:
             form = await read_form(request)
             # A fleet that only lingers could stop meanwhile, and may lack the workers that publish.
-            reservation = reserve_stored(
-                self._options.settings, self._options.on_note, writes=True, lingers=True
-            )
-            async with in_thread(reservation), self._visit(request) as visit:
+            control = JobControl(self._options.settings, self._options.on_note)
+            async with control.reserved(writes=True), self._visit(request) as visit:
                 visit.session.check_broker()
                 done = await action(visit, form)
         except ConvoyError as error:

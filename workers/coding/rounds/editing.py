@@ -171,12 +171,14 @@ class EditRound:
         else:
             message = await self._resume(draft)
         message = "\n\n".join(filter(None, (message, await self._red_head_message())))
-        outcome: Reconciled | Asked | Objection | None = None
+        verdict = None
         if draft is not None and draft.edited_by:
             if not (self.run.inbox.unread or self.run.conflicts):
-                outcome = await self._judge(Ended(Progress(has_ended=True)))
-            message = edited_by_hand_message(outcome.message if isinstance(outcome, Objection) else message)
-        if not isinstance(outcome, Reconciled):
+                verdict = await self._judge(Ended(Progress(has_ended=True)))
+            message = edited_by_hand_message(verdict.message if isinstance(verdict, Objection) else message)
+        if isinstance(verdict, Reconciled):
+            outcome: Reconciled | Asked = verdict
+        else:
             outcome = await self.run.complete(description, self._judge, message, self._follow_workspace)
         if isinstance(outcome, Asked):  # the edits are unfinished, so they are stored only as a draft
             nothing = Edits((), "", self.run.usage)

@@ -1,5 +1,7 @@
 """Names jobs and tasks by what they are about."""
 
+from collections.abc import Callable
+
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -75,10 +77,10 @@ def task_title(state: TaskState) -> str:
     return title.format(about=task.path or goal, goal=goal)
 
 
-def job_title(job: JobState) -> str:
+def job_title(job: JobState, title_of: Callable[[str], str] = first_line) -> str:
     if job.spec is None:
         return job.job_id
     goals = [task.goal for task in job.spec.tasks if task.goal]
     others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
-    title = first_line(goal_of(job.spec)) or job.job_id
+    title = title_of(goal_of(job.spec)) or job.job_id
     return f"{title}, and {counted(others, 'more goal')}" if others > 0 else title

@@ -188,7 +188,7 @@ def test_a_proposal_that_is_sent_back_is_done_again_then_by_a_person() -> None:
     world.send_back(first, "both changed f", Strategy.THREE_WAY)
     second, work = world.one(EditWork)
     assert second.former == EarlierProposal(proposal=1)
-    assert work.feedback == ("both changed f\nthree_way: no",)
+    assert work.feedback == ("both changed f",) and work.was_overtaken
     assert second.terms.is_last_round
     world.send_back(second)
     assert world.doing() == [], "no worker is asked"
@@ -199,6 +199,15 @@ def test_a_proposal_that_is_sent_back_is_done_again_then_by_a_person() -> None:
     assert (tally.conflicts, tally.resolved) == (2, {"human": 1})
     assert tally.unresolved == {"three_way": 1, "rework": 1}
     world.ends(JobStatus.SUCCEEDED)
+
+
+def test_the_confirmation_of_a_merge_costs_no_round_and_needs_no_rework_in_the_list() -> None:
+    world = editing(max_rounds=1, strategies=(Strategy.THREE_WAY, Strategy.STRUCTURAL))
+    for rounds in ((2,), (2, 3)):
+        world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, reason="merged", to_confirm=True)
+        task, work = world.one(EditWork)
+        assert (task.is_confirmation, task.terms.is_last_round, work.confirmations) == (True, True, rounds)
+    assert not world.state.tally.unresolved
 
 
 def test_a_rework_that_others_overtake_does_not_count_as_a_round() -> None:

@@ -10,7 +10,7 @@ import pygit2
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree, find_root
-from codeconvoy.orchestrator.actions.project.worktrees import Version, Worktree
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree, WorktreeVersion
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -75,7 +75,7 @@ async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opene
         source, repository = open_base(base, fleet.cache), _find_repository(base, here)
         commit, notes = result_commit(changes, source)
         _fetch(repository, source.repo.path, commit)
-        version = Version(base.commit, commit, commit)
+        version = WorktreeVersion(base.commit, commit, commit)
         held_back, more = _open(worktree, repository, version)
         return Opened(job.job_id, "", worktree.path, "", held_back, (*changes.notes, *notes, *more))
 
@@ -165,19 +165,21 @@ async def _read_draft(fleet: Fleet, state: TaskState) -> tuple[StoredResult, Pro
     return StoredResult(proposal=record, is_draft=True, session=stored.session if stored else None), draft
 
 
-async def _import_draft(fleet: Fleet, workspace: str, draft: Proposed, here: Path) -> tuple[Path, Version]:
+async def _import_draft(
+    fleet: Fleet, workspace: str, draft: Proposed, here: Path
+) -> tuple[Path, WorktreeVersion]:
     """Write a draft and its snapshot as commits to the user's repository, and return that with them."""
     view = await fleet.workspaces().view(workspace)
     if view is None:
         raise BadInput("TASK", f"its workspace {workspace!r} is gone", "Start a new job")
     snapshot = await Snapshots(fleet.files()).read(workspace, draft.snapshot)
 
-    def write() -> tuple[Path, Version]:
+    def write() -> tuple[Path, WorktreeVersion]:
         repository, head = _find_repository(view.base, here), snapshot.commit()
         edited = with_edits(snapshot, [file_change(edit, snapshot) for edit in draft.edits])
         commit = edited.commit(head, subject="Draft on snapshot")
         _fetch(repository, snapshot.history.store.repo.path, commit)
-        return repository, Version(snapshot.history.heads[0], head, commit)
+        return repository, WorktreeVersion(snapshot.history.heads[0], head, commit)
 
     return await asyncio.to_thread(write)
 
@@ -197,7 +199,9 @@ def _fetch(repository: Path, source: str, commit: str) -> None:
         WorkingTree(repository, "repository").git("fetch", *FETCH, "--", source, commit)
 
 
-def _open(worktree: Worktree, repository: Path, version: Version) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _open(
+    worktree: Worktree, repository: Path, version: WorktreeVersion
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the files that are held back, and notes."""
     held_back, is_current = worktree.open(repository, version)
     notes = [] if is_current else ["The worktree has edits of yours, so it stays as it is"]
@@ -229,7 +233,7 @@ def _install_conversation(stored: StoredResult, worktree: Path, folder: str) -> 
     return f"cd {shlex.quote(str(directory))} && {shlex.join(conversation.argv)}"
 
 
-def _read_edits(worktree: Path, version: Version, commit: str) -> list[Edit]:
+def _read_edits(worktree: Path, version: WorktreeVersion, commit: str) -> list[Edit]:
     """Return the edits of a commit over a version's snapshot.
 
     Raises:

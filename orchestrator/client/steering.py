@@ -68,8 +68,11 @@ class Steering:
                 return await self.tell(author.task.task_id, EDITED_BY_HAND, budget)
             return await self._after_end(partial(retry_task, self.fleet, state.task.task_id, budget))
         latest = latest_retry(job, await self.fleet.jobs().jobs())
-        for unfinished in filter(UNFINISHED.fits, latest.tasks.values() if latest.ends_as else ()):
-            await self._hand_back(await self._latest_author(latest, unfinished))
+        for unfinished in filter(
+            UNFINISHED.fits, latest.tasks.values() if latest.ended or latest.ends_as else ()
+        ):
+            if Worktree.of_task(self.settings.data, unfinished.task).exists:
+                await self._hand_back(await self._latest_author(latest, unfinished))
         return await self._after_end(partial(retry, self.fleet, job.job_id, budget))
 
     async def open(self, wanted: str | None, here: Path) -> "Opened":

@@ -26,7 +26,7 @@ _FILES = "The files of a worktree"
 
 
 @dataclass(frozen=True, slots=True)
-class Version:
+class WorktreeVersion:
     """What a worktree is opened with, as commits of its repository."""
 
     trusted: str
@@ -63,7 +63,7 @@ class Worktree:
     def _saved(self) -> str:
         return f"refs/convoy-worktrees/{self.path.name}"
 
-    def open(self, repository: Path, version: Version) -> tuple[list[str], bool]:
+    def open(self, repository: Path, version: WorktreeVersion) -> tuple[list[str], bool]:
         """Create the worktree, or update it unless the user has worked in it. The draft's edits are staged.
 
         Returns the files whose changes are held back since they could run, and whether it is up to date.
@@ -114,7 +114,7 @@ class Worktree:
         options = ("-z", "--others", "--ignored", "--exclude-standard", "--directory")
         return self._tree().git("ls-files", *options).split("\0")[:-1]
 
-    def merge_edits(self, edited: str, version: Version) -> str:
+    def merge_edits(self, edited: str, version: WorktreeVersion) -> str:
         """Return a commit of a version's files, with the user's edits up to the commit `edited`.
 
         Raises:
@@ -164,7 +164,7 @@ class Worktree:
         return str(reference.target)
 
 
-def _held_back(repo: pygit2.Repository, version: Version) -> list[str]:
+def _held_back(repo: pygit2.Repository, version: WorktreeVersion) -> list[str]:
     commits = (version.head, version.files)
     changed = {path for commit in commits for path in changed_files(repo, version.trusted, commit)}
     return runnable_files(changed, read_config(Path(repo.path)))

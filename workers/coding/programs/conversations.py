@@ -24,7 +24,7 @@ _CODEX_EVENTS = ("task_started", "item_completed", "task_complete", "user_messag
 """Codex shows the earlier turns from these events."""
 
 
-class Conversation(NamedTuple):
+class ResumableSession(NamedTuple):
     """A session file for the user's own program, and the command that resumes it."""
 
     file: Path
@@ -35,7 +35,7 @@ class Conversation(NamedTuple):
 
 def conversation_for_user(
     session: AgentSession, worktree: Path, directory: Path, environment: Mapping[str, str]
-) -> Conversation | None:
+) -> ResumableSession | None:
     """Return a conversation that goes on in a `directory` of the worktree; None for other programs.
 
     Its id follows from its content, so it never replaces a session that the user has continued.
@@ -48,7 +48,7 @@ def conversation_for_user(
         return None
     file, kept, arguments = _CONVERTERS[name](entries, session_id, worktree, directory)
     content = "".join(f"{json.dumps(entry)}\n" for entry in kept).encode()
-    return Conversation(
+    return ResumableSession(
         login.directory_in(environment) / file, content, (presets()[name].program, *arguments)
     )
 

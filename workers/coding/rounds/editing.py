@@ -47,8 +47,8 @@ from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.coding.wording.hand_edits import edited_by_hand_message
 from codeconvoy.workers.coding.wording.first_message import first_message, paragraphs, standing_rules
+from codeconvoy.workers.coding.wording.hand_edits import edited_by_hand_message
 from codeconvoy.workers.coding.wording.undo_notice import OtherChange, OtherChanges
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from codeconvoy.orchestrator.actions.project.worktrees import Version, Worktree
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree, WorktreeVersion
 from codeconvoy.orchestrator.fleet.settings import find_data
 from codeconvoy.schemas.errors import BadInput
 from tests.support.samples.git_repos import commit, git, repository, tree_of
@@ -27,7 +27,7 @@ class Drafted:
         git(self.repo, "switch", "-q", "--detach", self.base)
         files = commit(self.repo, edits)
         git(self.repo, "switch", "-q", "main")
-        return Version(self.base, self.base, files)
+        return WorktreeVersion(self.base, self.base, files)
 
     def open(self, version=None):
         return self.worktree.open(self.repo, version or self.version)
@@ -65,7 +65,7 @@ def test_what_could_run_is_held_back_and_not_lost(tmp_path, is_landed):
     edits = dict.fromkeys((*names, ".mcp.json", "tools/filter"), runs)
     drafted = Drafted(tmp_path, edits | {".gitattributes": b"* filter=own\n", "tools/other": SCRIPT})
     if is_landed:
-        drafted.version = Version(drafted.base, drafted.version.files, drafted.version.files)
+        drafted.version = WorktreeVersion(drafted.base, drafted.version.files, drafted.version.files)
     git(drafted.repo, "config", "core.hooksPath", "hooks")
     git(drafted.repo, "config", "core.fsmonitor", "sh ./tools/monitor")
     git(drafted.repo, "config", "filter.own.smudge", "sh tools/filter")

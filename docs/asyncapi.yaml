@@ -934,6 +934,13 @@ components:
           description: The goal of a campaign's first task, such as a shared helper. The other tasks wait for it.
           type: string
           default: ''
+        models:
+          description: 'The model of a coding agent in this job, by its role. Default: the role''s, or else the
+            program''s.'
+          type: object
+          additionalProperties:
+            type: string
+          default: {}
       required:
       - repository
       additionalProperties: false

@@ -348,6 +348,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """Before the job succeeds, `prepare` and the check run on its last commit, and reuse only downloads."""
     groundwork: str = ""
     """The goal of a campaign's first task, such as a shared helper. The other tasks wait for it."""
+    models: dict[str, str] = {}
+    """The model of a coding agent in this job, by its role. Default: the role's, or else the program's."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

@@ -346,3 +346,5 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """The ignored or uncommitted files that a notice has named to the agent. None is named twice."""
     runs: tuple[CommandRun, ...] = ()
     """The runs in `output`."""
+    edited_by: str = ""
+    """The person who has edited this draft and handed it back. Its agent runs only if it has a fault."""

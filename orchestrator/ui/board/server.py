@@ -15,6 +15,7 @@ from pathlib import Path
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.connection import find_redactor
 from codeconvoy.orchestrator.ui.board import actions
 from codeconvoy.orchestrator.ui.board.actions import Action
@@ -123,7 +124,7 @@ class _Board:
         except ConvoyError:
             raise
         except Exception as error:
-            # Beside another command, no log handler removes secrets.
+            # Beside a fleet, no log handler removes secrets.
             trace = self._renderer.redact(traceback.format_exc())
             logger.error("the board has failed at %s %s\n%s", request.method, request.rel_url.raw_path, trace)
             raise ConvoyError(f"the board has failed with {type(error).__name__}. See its log") from error
@@ -153,7 +154,9 @@ class _Board:
         wants_json = request.headers.get("Accept") == "application/json"
         try:
             form = await read_form(request)
-            async with self._visit(request) as visit:
+            # A fleet that only lingers could stop meanwhile, and may lack the workers that publish.
+            control = JobControl(self._options.settings, self._options.on_note)
+            async with control.reserved(writes=True), self._visit(request) as visit:
                 visit.session.check_broker()
                 done = await action(visit, form)
         except ConvoyError as error:

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, counted, plain
-from codeconvoy.orchestrator.ui.cli.boards import board_of_run
+from codeconvoy.orchestrator.ui.cli.boards import show_link
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     has_live_view,
@@ -57,7 +57,6 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
     with (
         Preamble(is_brief=has_live_view(output, is_verbose=is_verbose)) as preamble,
         terminal_control(preamble.note).attend(spec, job_id) as job,
-        board_of_run() as show_link,
     ):
         ended = with_fleet(work, prepares=True)
     if (

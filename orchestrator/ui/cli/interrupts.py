@@ -9,7 +9,7 @@ import typer
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.ui.cli.common import stderr, terminal_control
+from codeconvoy.orchestrator.ui.cli.common import print_note, terminal_control
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -95,4 +95,4 @@ def _first_signal() -> Iterator["asyncio.Future[int]"]:
 def _report(message: str) -> None:
     """Print to stderr, if it is still there: Ctrl-C also ends `| tee`, and rich exits on a broken pipe."""
     with suppress(OSError, SystemExit):
-        stderr().print(message)
+        print_note(message)

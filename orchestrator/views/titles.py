@@ -1,8 +1,10 @@
 """Names jobs and tasks by what they are about."""
 
+import re
 from collections.abc import Callable
 
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.schemas.job.stages import GOAL
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec
@@ -29,6 +31,16 @@ _TITLES = {
     "tests": "Tests: {goal}",
     "preflight": "Preflight",
 }
+
+
+def reason_of(job: JobState) -> str:
+    """Return why a job has ended, with goals named by their text: no view shows their numbers."""
+
+    def title(match: re.Match[str]) -> str:
+        unit = job.units.get(match[0])
+        return f"“{subject_of(job.tasks[unit.authors[0]].task)}”" if unit and unit.authors else match[0]
+
+    return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, job.reason)
 
 
 def label_of(state: TaskState) -> str:

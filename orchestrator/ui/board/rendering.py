@@ -112,7 +112,7 @@ class Renderer:
             *(urls.job_url, urls.task_url, urls.change_url, urls.file_url, urls.conflict_url),
             *(text.ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_parts, cents, cost_of, short_form, describe_findings, kind_of),
-            *(titles.first_line, titles.task_title, titles.job_title),
+            *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
         self._templates.globals["markdown"] = self._markdown

@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.orchestrator.views.titles import reason_of, subject_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState, TaskStatus
@@ -52,7 +52,7 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
     """Yield the end of a job, or else all that it needs of a person now."""
     view, name = JobView(job), f"Job {job.job_id[:SHORT_ID]}"
     if job.ended:
-        message = f"{name} {job.status}" + (f": {job.reason}" if job.reason else "")
+        message = f"{name} {job.status}" + (f": {reason_of(job)}" if job.reason else "")
         yield Notification(job.job_id, "ended", message, tuple(view.next_commands.values()))
         return
     if job.campaign.pilot is Pilot.WAITING and job.ends_as is None:

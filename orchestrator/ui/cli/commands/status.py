@@ -36,8 +36,9 @@ from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.goals import goals_of
+from codeconvoy.orchestrator.views.goals import GoalState, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.lookup import continuations
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
@@ -87,7 +88,7 @@ def status(output: OutputOption = Output.TEXT) -> None:
             }
         )
         return
-    continued = {job.spec.retry.job for job in jobs if job.spec}
+    continued = continuations(jobs)
     for view in shown:
         for number, line in enumerate(
             job_lines(view, continued, is_served=kind != "stopped" and left is None)
@@ -99,12 +100,14 @@ def status(output: OutputOption = Output.TEXT) -> None:
 
 def job_lines(view: JobView, continued: Collection[str], *, is_served: bool) -> Iterator[str]:
     job = view.job
+    goals = goals_of(view)
     yield short_goal(goal_of(job.spec)) if job.spec else "refused"
-    progress = headline(view, goals_of(view), now_ms(), width=0).plain
+    progress = headline(view, goals, now_ms(), width=0).plain
     yield f"{job.status} · {progress}" if job.status is JobStatus.RUNNING else progress
     if job.published is not None and job.published.commits:
         yield f"branch {job.published.branch}"
-    if job.job_id in continued:
+    unfinished = {goal.task_id for goal in goals if goal.state in (GoalState.FAILED, GoalState.STOPPED)}
+    if job.job_id in continued or (job.ended and unfinished and unfinished.issubset(continued)):
         yield "continued by a later job"
         return
     if view.status == UNDONE:

@@ -1,6 +1,5 @@
 """Formats the summary of a job that has ended."""
 
-import re
 import shlex
 from collections.abc import Iterator, Sequence
 
@@ -11,13 +10,12 @@ from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.cost import cost_line
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, subject_of
+from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.preflight import preflight_of
-from codeconvoy.schemas.job.stages import GOAL
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode
@@ -46,7 +44,7 @@ def summary(view: JobView, now: int, drafts: Sequence[tuple[str, str]] = ()) -> 
     job = view.job
     yield "job", job.job_id
     yield "status", str(view.status)
-    yield "reason", plain(_with_titles(job, job.reason))
+    yield "reason", plain(reason_of(job))
     yield from _commands(job)
     if job.spec is not None and job.spec.plan_only and job.planned is not None:
         yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
@@ -81,16 +79,6 @@ def summary(view: JobView, now: int, drafts: Sequence[tuple[str, str]] = ()) -> 
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view)
-
-
-def _with_titles(job: JobState, reason: str) -> str:
-    """Name goals by their text. The job's rules know them by a number, which no view shows."""
-
-    def title(match: re.Match[str]) -> str:
-        unit = job.units.get(match[0])
-        return f"“{subject_of(job.tasks[unit.authors[0]].task)}”" if unit and unit.authors else match[0]
-
-    return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, reason)
 
 
 def _whereabouts(view: JobView) -> Iterator[tuple[str, str]]:

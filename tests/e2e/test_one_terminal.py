@@ -1,0 +1,127 @@
+"""One job of the real Claude Code, steered from one terminal of 80 by 24, and judged by plain git."""
+
+import os
+import re
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import perform, prompts_in, results
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.own_fleet import own_fleet
+from tests.support.processes.tmux import terminal
+from tests.support.samples.git_repos import git, tree_of
+from tests.support.waits import WAIT_SECONDS
+
+pytestmark = [pytest.mark.agents, pytest.mark.tmux]
+
+KEY, MODEL, FAILURE = "sk-of-the-local-server", "claude-sonnet-4-5", "FAILED test_refunds"
+PRICES, REFUNDS, BANNER, ANSWER = "Show prices", "Limit refunds", "Add a banner", "In dollars"
+STEPS = {
+    PRICES: "SAY QUESTION: In which currency?",
+    ANSWER: "RUN echo dollars > prices.txt\nSAY Show prices in dollars",
+    REFUNDS: "RUN echo wrong > refunds.txt\nSAY Limit refunds",
+    FAILURE: "RUN echo draft >> refunds.txt",
+    BANNER: "RUN echo sale > banner.txt\nSAY Add a banner",
+}
+"""What the model does when a prompt has one of these texts."""
+CHECK = f"! grep -qs wrong refunds.txt || {{ echo {FAILURE}; exit 1; }}\n"
+
+
+class Model:
+    """Does the steps. It holds back its reply to the agent that has begun to mend the check."""
+
+    def __init__(self):
+        self.is_mending, self.release = threading.Event(), threading.Event()
+
+    def __call__(self, asked):
+        prompts = prompts_in(asked)
+        if FAILURE in prompts and results(asked) == 2:
+            self.is_mending.set()
+            self.release.wait()
+        return perform(asked, "\n".join(steps for text, steps in STEPS.items() if text in prompts))
+
+
+@pytest.fixture
+def model():
+    return Model()
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with own_fleet(tmp_path) as fleet:
+        (fleet.repo / "check.sh").write_text(CHECK)
+        git(fleet.repo, "config", "user.name", "Ann")
+        git(fleet.repo, "config", "user.email", "ann@example.org")
+        git(fleet.repo, "add", "check.sh")
+        git(fleet.repo, "commit", "-m", "Add a check")
+        yield fleet
+        fleet.convoy("down")
+
+
+@pytest.fixture
+def shell(shop, model, tmp_path):
+    """A user without settings or roles of their own."""
+    (home := tmp_path / "home").mkdir()
+    with ModelServer(model=model, key=KEY) as server:
+        environment = {
+            "HOME": str(home),
+            "PATH": f"{installed_agents()}:{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "CONVOY_CACHE": shop.environment["CONVOY_CACHE"],
+            "ANTHROPIC_API_KEY": KEY,
+            "ANTHROPIC_BASE_URL": server.url,
+        }
+        with terminal(shop.repo, environment) as opened:
+            yield opened
+        model.release.set()
+
+
+def id_on_line(screen, goal):
+    return re.search(rf"{goal} .* (\w{{6}})$", screen, re.MULTILINE)[1]
+
+
+def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_shown(shop, model, shell):
+    start = git(shop.repo, "rev-parse", "main").strip()
+    shell.run(f"convoy run --agent claude-code --model {MODEL} --check 'sh check.sh' '{PRICES}' '{REFUNDS}'")
+    screen = shell.shows("In which currency?", "a answer", "sent back: the check fails")
+    job, board, headline = screen.splitlines()[:3]
+    assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 2 landed" in headline
+
+    shell.press("a")
+    shell.enter(ANSWER)
+    shell.shows("1 of 2 landed")
+    shell.press("+")
+    shell.enter(BANNER)
+    screen = shell.shows("2 of 3 landed", f"✓ {BANNER}", f"◐ {REFUNDS}")
+    refunds, banner = id_on_line(screen, REFUNDS), id_on_line(screen, BANNER)
+    assert model.is_mending.wait(WAIT_SECONDS)
+    shell.press("d")
+    assert "landed" not in shell.returns("Come back: convoy watch")
+
+    shell.run(f"worktree=$(convoy open {refunds})")
+    shell.returns("Continue the agent's conversation", f"convoy retry {refunds}")
+    shell.run("cat $worktree/refunds.txt && echo by hand > $worktree/refunds.txt")
+    shell.returns("wrong\ndraft\n")
+    shell.run(f"convoy retry {refunds}")
+    *_, diff, apply, _ = shell.returns("succeeded", "convoy apply").splitlines()
+    assert "convoy diff" in diff and "convoy apply" in apply
+
+    shell.run(f"convoy undo {banner}")
+    shell.returns("published on")
+    shell.run("convoy status")
+    shell.returns("partly undone", "continued by a later job")
+    shell.run("convoy diff")
+    shown = shell.returns("diff --git")
+    assert git(shop.repo, "rev-parse", "main").strip() == start
+
+    shell.run("convoy apply")
+    shell.returns("into main")
+    applied = git(shop.repo, "diff", start, "main")
+    assert shown.splitlines()[1:-2] == applied.splitlines(), shown  # without the prompts and a note
+    files = {path: content for path, (_, content) in tree_of(shop.repo, "main").items()}
+    assert files.keys() == {"README", "check.sh", "prices.txt", "refunds.txt"}
+    assert (files["prices.txt"], files["refunds.txt"]) == (b"dollars\n", b"by hand\n")
+    assert not git(shop.repo, "status", "--porcelain")

@@ -103,7 +103,7 @@ options = {{ base_url = "{url}/v1", price_in = 1.25, price_out = 10 }}
 def model(asked: Asked, is_recorded: threading.Event) -> Said:
     """Do what the goal in a prompt asks for, about as fast as a real model. One agent takes longer."""
     time.sleep(MODEL_SECONDS)
-    prompts = prompts_in(asked)
+    prompts = re.sub(r"(?m)^- .*", "", prompts_in(asked))  # lists name the goals that others have landed
     if FLAKY in prompts and results(asked):
         is_recorded.wait(START_SECONDS)
     said = perform(

@@ -12,6 +12,7 @@ from urllib.parse import parse_qsl, urlencode, urljoin
 import pytest
 from playwright.sync_api import expect
 
+from codeconvoy.orchestrator.ui.board.urls import short_job_url
 from codeconvoy.schemas.job_facts import CancelRequested
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.agents.coding_agents import installed_agents
@@ -333,6 +334,18 @@ def test_conflicts_are_resolved_by_either_side_and_by_an_edit(world, page, place
     files = files_of(place, job_id)
     assert [files[path] for path in losers.values()] == [b"# first\n", b"# take\n", b"# both\n"]
     assert place.fleet.audit().clean
+
+
+def test_a_short_link_leads_to_a_job_whose_checked_versions_are_marked(page, place):
+    check = "! grep -q wrong notes.txt || { echo RUN sed -i s/wrong/right/ notes.txt; exit 1; }"
+    job_id = place.fleet.submit(place.job(task("Mend", "RUN echo wrong >> notes.txt"), check=check))
+    page.goto(short_job_url(job_id))
+    expect(page.locator("#heading .badge")).to_have_text("succeeded")
+    lane(page, "Mend").get_by_role("link").click()
+    runs = page.locator("#checks summary")
+    expect(runs.first).to_contain_text(re.compile(r"Version 1\.2\s+passed"))
+    expect(runs.filter(has_text=re.compile(r"Version 1\.1\s+failed")).first).to_be_visible()
+    inspect(page, "task-mended")
 
 
 def test_a_job_is_cancelled_and_retried(world, page, place):

@@ -55,20 +55,23 @@ def is_gone(change: TextChange, edited: TextChange, other_files: Iterable[TextCh
     moved = _new_lines(edit for file in other_files for edit in _edits(file))
     lost = _new_lines(map(_reverse, mine)) - moved
     own_code = _added_code(whole)  # without what it has only moved
+    for line in _lines(edited.path, as_utf_8(edited.after).decode(errors="replace")):
+        if not line.code:  # a repeated heading or comment says nothing new
+            del lost[line]
     return any(_drops(edit, own_code, mine, lost) or _revives(edit, mine) for edit in theirs)
 
 
 def _drops(theirs: _Edit, own_code: Counter[str], mine: Sequence[_Edit], lost: Counter[_Line]) -> bool:
-    """Return whether any of their code is missing, or half of their prose."""
+    """Return whether any of their code is missing, or half of their words in a line of prose."""
     rewritten = [line for line in theirs.new if line in lost and line not in theirs.old]
     places = [edit for edit in mine if any(line in edit.old for line in rewritten)]
     old = [line for edit in places for line in edit.old if line in lost]
     new = [line for edit in places for line in edit.new if line in lost or line not in edit.old]
     if (_code(old) - _code(new)) & _code(rewritten) & _added_code(theirs) & own_code:
         return True
-    prose = _prose(theirs.new) - _prose(theirs.old)
-    missing = (_prose(rewritten) - _prose(new)) & prose
-    return bool(missing) and 2 * missing.total() >= prose.total()
+    prose, kept = _prose(theirs.new) - _prose(theirs.old), _prose(new)
+    own_words = (Counter(line.prose) & prose for line in rewritten)
+    return any(words and 2 * (words - kept).total() >= words.total() for words in own_words)
 
 
 def _revives(theirs: _Edit, mine: Sequence[_Edit]) -> bool:

@@ -9,6 +9,7 @@ fails, or if the agent has evidently seen the change, the agent has to decide.
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -87,7 +88,8 @@ class _Restorer:
 
     def restore(self) -> Restoration:
         for history, edited in self._edited_files():
-            if lacking := self._lacking(history, edited):
+            lacking = self._lacking(history, edited)
+            if lacking and not self._only_extends(history, edited, lacking):
                 question = self._put_back(history, edited, lacking)
                 if question is not None:
                     self._result.undoings.append(_undoing(history, lacking, question))
@@ -95,8 +97,9 @@ class _Restorer:
         return self._result
 
     def find_gone(self) -> list[Undoing]:
+        is_gone_everywhere = partial(self._is_gone, may_move=True)
         files = (
-            (history, self._lacking(history, edited, by_words=True))
+            (history, self._lacking(history, edited, counts=is_gone_everywhere))
             for history, edited in self._edited_files()
         )
         return [_undoing(history, gone) for history, gone in files if gone]
@@ -112,9 +115,17 @@ class _Restorer:
                 yield history, FileVersion(path, after)
 
     def _lacking(
-        self, history: History, edited: FileVersion, *, ignores_blank: bool = False, by_words: bool = False
+        self,
+        history: History,
+        edited: FileVersion,
+        *,
+        ignores_blank: bool = False,
+        counts: Callable[[History, int, FileVersion], bool] | None = None,
     ) -> set[int]:
-        """Return the indices of the protected versions whose work the agent's version lacks."""
+        """Return the indices of the protected versions whose work the agent's version lacks.
+
+        `counts` chooses among those of which it lacks only lines.
+        """
         now, steps = history[-1], range(1, len(history))
         if edited.entry is None:
             indices = set(steps)
@@ -122,8 +133,8 @@ class _Restorer:
             indices = {steps[-1]}
         else:
             indices = self._lacking_content(history, edited.entry, ignores_blank=ignores_blank)
-            if by_words:
-                indices = {index for index in indices if self._is_gone(history, index, edited)}
+            if counts is not None:
+                indices = {index for index in indices if counts(history, index, edited)}
             if edited.entry.mode is not now.entry.mode:
                 indices |= _last_change(history, lambda version: version.entry and version.entry.mode)
             if edited.path != now.path:
@@ -134,7 +145,7 @@ class _Restorer:
             indices |= self._overwritten_rename(history, edited)
         return {index for index in indices if self._is_protected(history[index])}
 
-    def _is_gone(self, history: History, index: int, edited: FileVersion) -> bool:
+    def _is_gone(self, history: History, index: int, edited: FileVersion, may_move: bool = False) -> bool:
         entries = (
             history[_with_content(history[:index])[-1]].entry,
             history[index].entry,
@@ -147,7 +158,11 @@ class _Restorer:
         other_files = (
             TextChange(path, self._work.contents.get(old.blob, b"") if old else b"", self._read(new))
             for path, old, new in self._edits.values()
-            if path != edited.path and new and new.blob in self._work.contents and self._is_text(new)
+            if may_move
+            and path != edited.path
+            and new
+            and new.blob in self._work.contents
+            and self._is_text(new)
         )
         return is_gone(
             TextChange(edited.path, before, after), TextChange(edited.path, now, mine), other_files
@@ -288,6 +303,14 @@ class _Restorer:
         sides = Sides(*map(self._read, (base, left, right)))
         content = self._merge_sides(sides, path, is_text=all(map(self._is_text, (base, left, right))))
         return None if content is None else self._keep(content, left.mode)
+
+    def _only_extends(self, history: History, edited: FileVersion, lacking: set[int]) -> bool:
+        """Return whether the agent has seen the changes, and all of them is still in this file.
+
+        Another file is no proof here: it may be a backup.
+        """
+        has_seen = all(self._doubt(history, {index}) for index in lacking)
+        return has_seen and not self._lacking(history, edited, counts=self._is_gone)
 
     def _doubt(self, history: History, lacking: set[int]) -> str:
         """Return a question if the agent seems to have acted on purpose, so that a merge would thwart it."""

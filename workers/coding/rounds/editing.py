@@ -135,6 +135,9 @@ class EditRound:
             self.others.start_over(began)
         self._unreachable = 0
         """The last snapshot to which the running checkout could not be moved."""
+        self._arrived: list[Change] = []
+        self._searched: dict[str, int] = {}
+        """The files that were updated without a message, with the snapshot in which a search read them."""
         self._objection = ""
         """The message about the last fault that was found in the edits."""
         self._earlier_message = ""
@@ -276,7 +279,9 @@ class EditRound:
             return (
                 ""
                 if self.task.on_move is OnMove.IGNORE
-                else await self._move(collected) or await self._red_head_message()
+                else await self._move(collected)
+                or self._edits_outdated(collected)
+                or await self._red_head_message()
             )
         except Unavailable:  # the next call finds the same changes
             return ""
@@ -318,7 +323,21 @@ class EditRound:
             self._unreachable = changes[-1].number
             return ""
         known = dict.fromkeys((*collected.reads, *(edit.path for edit in collected.edits)), snapshot)
-        changed = changed_since(known, [change for change in changes if change.number <= moved.snapshot])
+        arrived = [change for change in changes if change.number <= moved.snapshot]
+        for path in collected.searched.intersection(moved.updated):
+            self._searched.setdefault(path, snapshot)
+        self._arrived += arrived
+        changed = changed_since(known, arrived)
+        return messages.moved_message(changed) if changed else ""
+
+    def _edits_outdated(self, collected: Collected) -> str:
+        """Return a message if the agent edits a file whose older version a search may have shown it."""
+        known = {
+            edit.path: self._searched.pop(edit.path)
+            for edit in collected.edits
+            if edit.path in self._searched
+        }
+        changed = changed_since(known, self._arrived) if known else {}
         return messages.moved_message(changed) if changed else ""
 
     async def _resume(self, stored: StoredResult) -> str:

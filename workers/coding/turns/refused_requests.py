@@ -20,6 +20,6 @@ class Refusals:
         listed = "".join(f"- {reason}\n" for reason in new)
         return (
             f"Requests from your sandbox have failed:\n{listed}"
-            "Only the user can change these settings, and gets this list too. Continue without these "
+            "The user gets this list too, and its advice is for them. Continue without these "
             "requests. If the task can't be done without them, explain that in your last message."
         )

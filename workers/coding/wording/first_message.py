@@ -19,7 +19,10 @@ from codeconvoy.workers.coding.wording.messages import (
 from codeconvoy.workers.isolation.services.ready_made import variables_of
 
 MAX_OTHER_GOALS = 10
-OTHER_GOALS = "Other agents have these tasks, so leave that work to them:"
+OTHER_GOALS = (
+    "Other agents have these tasks, so leave that work to them. If their changes meet yours, the one who "
+    "ends later is asked to join both:"
+)
 
 RULES = (
     "Edit the files in place. Change nothing that the task doesn't need, and leave no files that don't "

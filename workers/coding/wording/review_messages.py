@@ -34,8 +34,8 @@ def review_message(
 ) -> str:
     parts = [
         "Review a change that another agent has made, and vote on whether it is merged. Reject it only if it "
-        "does not do what its author was asked, or for a fault that should stop a merge, not for matters of "
-        f"taste. {reviewer_focus(task, work)}",
+        "does not do what its author was asked, breaks a rule in your instructions, or has a fault that "
+        f"should stop a merge, not for matters of taste. {reviewer_focus(task, work)}",
         *_change_parts(task, fenced(f"The diff. {NUMBERED}", numbered_diff(change.diff))),
         *weakening_parts(change.weakened),
     ]

@@ -216,6 +216,23 @@ def test_an_agent_that_does_it_again_after_the_notice_means_it(tmp_path, case):
     assert [number for _, number in race.undone] == ([] if is_kept else [1])
 
 
+def test_to_extend_work_that_the_agent_has_seen_costs_no_turn(tmp_path):
+    race = Race(tmp_path, {"d/a": TEXT + b"their first\ntheir last\n"})
+    race.finish("sed -i 's/their last/their last, and mine/' d/a")
+    assert (len(race.told), race.undone, race.proposed.notices) == (1, [], ())
+
+
+def test_an_agent_that_edits_a_file_that_it_has_only_searched_learns_of_its_change(tmp_path):
+    agent = Agent(tmp_path, {f"d/{number}": TEXT for number in range(30)})
+    work = agent.begin(lambda root: None)
+    as_agent(work.checkout, "grep -r needle d || :")
+    agent.world.edit({"d/1": THEIRS}, summary="Their purpose")
+    assert not follow(work)
+    as_agent(work.checkout, "echo mine >> d/1")
+    assert "Their purpose (d/1)" in follow(work)
+    assert not follow(work)
+
+
 def test_a_line_that_is_joined_with_theirs_is_not_undone(tmp_path):
     race = Race(tmp_path, {"d/a": THEIRS})
     race.finish("sed 10s/.*/mine/ ../copy/a > d/a", "sed '10s/.*/their words, and mine/' ../copy/a > d/a")

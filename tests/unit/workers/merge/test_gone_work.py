@@ -83,6 +83,12 @@ def test_work_that_has_moved_to_another_file_is_not_gone():
     assert not gone(*texts, other_files=[TextChange("b.py", b"", f"{texts[1]}\n".encode())])
 
 
+def test_a_repeated_heading_may_go_but_not_one_of_several_entries():
+    one, two = "## 2.0\n\n- Adds paging.", "## 2.0\n\n- Adds sorting.\n- Mends the export of prices."
+    assert not gone(one, f"{one}\n\n{two}", f"{one}\n- Adds sorting.\n- Mends the export of prices.", "a.md")
+    assert gone(one, f"{one}\n\n{two}", f"{one}\n- Mends the export of prices.", "a.md")
+
+
 def test_a_document_may_be_reworded_but_a_value_in_it_not_replaced():
     assert not gone(
         "", "Adds the option `--page` to the list.", "Adds `--page` and `--sort` to the list.", "a.md"

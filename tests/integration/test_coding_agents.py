@@ -546,6 +546,48 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     assert {asked.api for asked in told} == {"messages", "responses"}
 
 
+GREET = b"def greet(name, title=None):\n    return name\n"
+CONFIRM = "Read `greet` in greet.py again"
+
+
+def overtake(place: Place, **fields: object) -> tuple[str, Held]:
+    """Let Claude Code add a parameter, and land another one just before it ends. Hold its confirmation."""
+    repository(place.directory / "repo", FILES | {"greet.py": GREET})
+    add = "sed -i 's/):$/, {}=False):/' greet.py".format
+    ending, confirming = Held(results), Held(lambda asked: True)
+
+    def model(asked: Asked) -> Said:
+        if CONFIRM not in prompts_in(asked):
+            return ending(asked)
+        confirming(asked)
+        return perform(asked, f"{prompts_in(asked)}\nRUN head -1 greet.py > read.txt\nSAY It fits.")
+
+    place.server.model = model
+    task = {"role": "claude-code", "goal": f"RUN {add('loud')}\nSAY COMMIT: Greet loudly"}
+    job_id = place.fleet.submit(place.job(task, check="true", **fields))
+    until(lambda: bool(ending.held), "it has edited the function")
+    place.run(sed(add("formal")), check="true")
+    ending.release.set()
+    until(lambda: bool(confirming.held), "it is asked to confirm the merge")
+    return job_id, confirming
+
+
+def test_the_later_author_confirms_a_merge_of_its_function_without_losing_a_round(place: Place) -> None:
+    job_id, confirming = overtake(place, max_rounds=1)
+    confirming.release.set()
+    job = place.fleet.ended(job_id)
+    assert job.status == "succeeded", job.reason
+    tree = place.files(job.published.branch)
+    assert tree["read.txt"] == b"def greet(name, title=None, formal=False, loud=False):\n"
+    assert tree["greet.py"].startswith(tree["read.txt"])
+    assert prompts_in(place.server.asked[-1]).count(CONFIRM) == 1
+    assert (
+        git(place.directory / "repo", "log", "-1", "--format=%s", job.published.branch).strip()
+        == "Greet loudly"
+    )
+    assert not re.search(r"(?m)^(undone|restored) ", place.fleet.convoy("watch", job_id).good().out)
+
+
 def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(place: Place) -> None:
     command = b"Arguments: <$ARGUMENTS>\nRUN touch broken\n"
     repository(place.directory / "repo", FILES | {".claude/commands/break.md": command})

@@ -29,7 +29,7 @@ _STEP = re.compile(
     r'In (?P<path>/\S+) replace "(?P<old>(?:[^"\\]|\\.)*)" with "(?P<new>(?:[^"\\]|\\.)*)"'
     r"|^RUN (?P<command>.+)$"
     r"|^CALL (?P<tool>\S+) (?P<arguments>.+)$"
-    r"|marked as git does: (?P<conflicts>.+?)\. Resolve",
+    r"|Resolve the merge conflicts in (?P<conflicts>.+?)\. Keep",
     re.MULTILINE,
 )
 _OTHER_GOALS = re.compile(rf"{re.escape(OTHER_GOALS)}(?:\n- .*)+")

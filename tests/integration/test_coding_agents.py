@@ -43,6 +43,12 @@ provider = "agent"
 prompt = ""
 options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'], stuck_seconds = 3 }
 
+[roles.prompted]
+kind = "edit"
+provider = "agent"
+prompt = "Be brief."
+options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'] }
+
 [roles.afresh]
 kind = "edit"
 provider = "agent"
@@ -62,7 +68,7 @@ options.preset = "codex"
 options.argv = ['sh', '-c', 'cat >> told.txt; echo "{\"thread_id\": \"s\"}"; sleep 1000']
 options.stuck_seconds = 2
 """
-"""Shell scripts. `sed` runs the lines of its task that begin with RUN. `afresh` does the same.
+"""Shell scripts. `sed` runs the lines of its task that begin with RUN. `prompted` and `afresh` do the same.
 The others only write down their messages: one while it runs, the other each time that it is resumed."""
 REAL = """
 [roles.claude-code]
@@ -98,7 +104,7 @@ def shared(
         roles = ROLES + REAL.format(agents=agents, url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
         with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
-            started.launch_shared(*CORE, "sed", "afresh", *SILENT)
+            started.launch_shared(*CORE, "sed", "prompted", "afresh", *SILENT)
             started.start(*REAL_ROLES)
             started["shared"].wait_ready()
             yield started, server
@@ -620,9 +626,11 @@ def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place
         return any(activity(place.fleet, task.task_id).step for task in tasks)
 
     until(has_begun, "the first job's agent runs")
-    told = place.run(sed("cp ~/told told"))["told"].decode()
+    tree = place.run(sed("cp ~/told told; cp ~/convoy-other-tasks.txt others", role="prompted"))
+    told = tree["told"].decode()
     place.fleet.convoy("cancel", job_id).good()
-    assert f"{OTHER_GOALS}\n- Wait for ever\n" in told and RULES[-1] in told
+    assert tree["others"].decode() == f"{OTHER_GOALS}\n- Wait for ever" and "Wait for ever" not in told
+    assert told.startswith("Be brief.\n\nRUN ") and RULES[-1] in told
 
 
 def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: Place) -> None:

@@ -108,6 +108,8 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The program follows the rules that an administrator has set for Claude Code."""
     has_own_arguments: bool = False
     """A role has given arguments or a program of its own, so `--help` may not list the preset's options."""
+    calls_model: bool = True
+    """False for a program without a preset. It may be a script that searches its message for words."""
 
     @property
     def listens(self) -> bool:
@@ -211,4 +213,6 @@ def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
             known[name], program=program, argv=words, has_own_arguments=bool(arguments)
         )
     title = " ".join(shlex.join(argv).split())[:60]  # the first line of a reason must hold more than a script
-    return Preset(title=title, program=program, argv=tuple(arguments), has_own_arguments=True)
+    return Preset(
+        title=title, program=program, argv=tuple(arguments), has_own_arguments=True, calls_model=False
+    )

@@ -48,7 +48,12 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.example_message import example_message
-from codeconvoy.workers.coding.wording.first_message import first_message, paragraphs, standing_rules
+from codeconvoy.workers.coding.wording.first_message import (
+    OTHER_GOALS_FILE,
+    first_message,
+    other_goals_note,
+    standing_rules,
+)
 from codeconvoy.workers.coding.wording.hand_edits import edited_by_hand_message
 from codeconvoy.workers.coding.wording.undo_notice import OtherChange, OtherChanges
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
@@ -168,8 +173,10 @@ class EditRound:
         Raises:
             AgentError: the agent could not do the task.
         """
-        self.run.instructions = paragraphs(self.tools.instructions, standing_rules(self._may_ask))
-        description = first_message(self.task, self._work, self.run.briefing)
+        self.run.rules, calls_model = standing_rules(self._may_ask), self.run.program.preset.calls_model
+        if not calls_model:  # a script would take another goal in its message for its own
+            self.run.write_to_home(OTHER_GOALS_FILE, other_goals_note(self.run.briefing))
+        description = first_message(self.task, self._work, self.run.briefing, quotes_others=calls_model)
         if (example := self._work.example) is not None:
             diffs = await read_example(self.tools.checkouts.files, example)
             description = paragraphs(description, example_message(example, diffs))

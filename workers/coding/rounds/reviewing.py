@@ -24,7 +24,6 @@ from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import review_messages
 from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed, no_change_message
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of, result_of_review
 from codeconvoy.workers.tasks.held_proposals import HeldChange, change_of_file
@@ -51,9 +50,9 @@ async def review(work: ReviewWork, held: HeldChange | None, runs: AgentRuns) -> 
     opening = _open_file(runs, work.since) if held is None else _open_held(runs, held)
     async with opening as (run, change):
         if work.earlier_votes:
-            _write_to_home(run, review_messages.DISCUSSION_FILE, discussion_parts(work)[1])
+            run.write_to_home(review_messages.DISCUSSION_FILE, discussion_parts(work)[1])
         if work.ballots:
-            _write_to_home(run, review_messages.VOTES_FILE, "\n\n".join(map(str, work.ballots)))
+            run.write_to_home(review_messages.VOTES_FILE, "\n\n".join(map(str, work.ballots)))
         description = review_messages.review_message(task, work, run.briefing, change, VOTE.path)
         vote = await VOTE.ask(run, description, partial(_judge_vote, run, await run.checkout.collect()))
         snapshot = run.checkout.snapshot
@@ -117,7 +116,7 @@ async def _open_held(runs: AgentRuns, held: HeldChange) -> AsyncIterator[tuple[A
     snapshot = held.reference.snapshot
     record = runs.tools.writer.record(runs.task, replace(held.proposed, snapshot=snapshot))
     async with runs.open(StoredResult(proposal=record), snapshot) as run:
-        _write_to_home(run, review_messages.DIFF_FILE, held.change.diff)
+        run.write_to_home(review_messages.DIFF_FILE, held.change.diff)
         yield run, held.change
 
 
@@ -126,10 +125,5 @@ async def _open_file(runs: AgentRuns, since: int) -> AsyncIterator[tuple[AgentRu
     """Set up the agent on the newest snapshot, with the changes of the task's file after `since`."""
     async with runs.open() as run:
         change = await change_of_file(runs.tools.held.files, runs.task, since, run.checkout.snapshot)
-        _write_to_home(run, review_messages.DIFF_FILE, change.diff)
+        run.write_to_home(review_messages.DIFF_FILE, change.diff)
         yield run, change
-
-
-def _write_to_home(run: AgentRun, name: str, text: str) -> None:
-    with Directory(run.sandbox.home) as home:
-        home.write(name, text.encode())

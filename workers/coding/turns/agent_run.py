@@ -94,7 +94,9 @@ class AgentRun:
     conflicts: Mapping[str, str] = field(default_factory=dict)
     """Files of the checkout that have conflicts at the start, with the reason."""
     instructions: str = ""
-    """The standing instructions: the role's prompt, and the rules of the work."""
+    """The role's prompt."""
+    rules: str = ""
+    """The rules of the work. With the prompt, they are the standing instructions."""
     briefing: Briefing = field(default_factory=Briefing)
     is_repeated: bool = False
     """Another worker started this round and did not finish it."""
@@ -159,6 +161,10 @@ class AgentRun:
     def usage(self) -> Usage | None:
         """The cost that the proxy has counted. With a subscription, the cost that the program reports."""
         return self.calls.spent or self._reported.usage
+
+    def write_to_home(self, name: str, text: str) -> None:
+        with Directory(self.sandbox.home) as home:
+            home.write(name, text.encode())
 
     def restore_session(self, session: AgentSession) -> None:
         with Directory(self.sandbox.home) as home:
@@ -253,12 +259,14 @@ class AgentRun:
         if not can_resume:
             self.inbox.taken = 0
         message = "\n\n".join(filter(None, (message, self.refusals.take(), self.inbox.take())))
-        whole = f"{paragraphs(description, self.instructions)}{message.removeprefix(description)}"
+        instructions, goal = paragraphs(self.instructions, self.rules), self.task.goal
+        is_command = _SLASH_COMMAND.match(goal) and description.startswith(goal)
+        parts = (description, instructions) if is_command else (self.instructions, description, self.rules)
+        whole = f"{paragraphs(*parts)}{message.removeprefix(description)}"
         self.record(EntryKind.PROMPT, message if can_resume else whole)
-        instructions, goal = self.instructions, self.task.goal
         if program.preset.instructions is None:
             message = message if can_resume else whole
-        elif _SLASH_COMMAND.match(goal) and description.startswith(goal):
+        elif is_command:
             # All text after a command would become its arguments.
             rest = (description if can_resume else message).removeprefix(goal).strip()
             instructions, message = paragraphs(instructions, rest), message if can_resume else goal
@@ -274,9 +282,8 @@ class AgentRun:
             ),
             install_instructions(program.preset, instructions, self.sandbox, self.task.directory),
         )
-        with Directory(self.sandbox.home) as home:
-            for path, content in start.files.items():
-                home.write(path, content.encode())
+        for path, content in start.files.items():
+            self.write_to_home(path, content)
         session = await self.sandbox.start(
             (program.path, *start.argv[1:]),
             {**self.variables, **start.environment},

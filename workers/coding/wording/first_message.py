@@ -20,6 +20,7 @@ from codeconvoy.workers.isolation.services.ready_made import variables_of
 
 MAX_OTHER_GOALS = 10
 OTHER_GOALS = "Other agents have these tasks, so leave that work to them:"
+OTHER_GOALS_FILE = "convoy-other-tasks.txt"
 
 RULES = (
     "Edit the files in place. Change nothing that the task doesn't need, and leave no files that don't "
@@ -72,10 +73,16 @@ def standing_rules(may_ask: bool) -> str:
     return f"{introduction}\n{_bullets((*RULES, QUESTIONS) if may_ask else RULES)}"
 
 
-def first_message(task: Task, work: EditWork, briefing: Briefing) -> str:
-    """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
+def other_goals_note(briefing: Briefing) -> str:
     more = [f"and {briefing.more_goals} more"] if briefing.more_goals else []
-    others = f"{OTHER_GOALS}\n{_bullets((*briefing.other_goals, *more))}" if briefing.other_goals else ""
+    return f"{OTHER_GOALS}\n{_bullets((*briefing.other_goals, *more))}" if briefing.other_goals else ""
+
+
+def first_message(task: Task, work: EditWork, briefing: Briefing, quotes_others: bool = True) -> str:
+    """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
+    others = other_goals_note(briefing)
+    if others and not quotes_others:
+        others = f"The tasks of other agents are listed in ~/{OTHER_GOALS_FILE}. Leave that work to them."
     check_notice = (
         "When you end your turn, the check runs on a clean copy with your edits, without a network. If your "
         "edits make it fail, you get its output and can correct them."

@@ -21,6 +21,12 @@ def describe_answer(answer: str) -> str:
     return first_line(ANSWER_MARK.split(answer, maxsplit=1)[-1].lstrip("*_"))
 
 
+def without_mark(answer: str) -> str:
+    """Return an agent's whole answer without the word that marks it as one."""
+    *before, rest = ANSWER_MARK.split(answer, maxsplit=1)
+    return "".join((*before, rest.lstrip("*_").lstrip())) if before else answer
+
+
 def describe_step(step: str) -> str:
     """Return an agent's step as a phrase, such as `running pytest` for `Bash pytest`."""
     line = _CHECKOUT.sub("", first_line(step))

@@ -372,7 +372,7 @@ def test_an_answer_is_shown_and_stored_whole(place):
     fleet, answer = place.fleet, "\n".join(("ANSWER: a race", *map(str, range(1, 5_001))))
     says = "echo 'ANSWER: a race'; seq 5000"
     job_id = fleet.submit(place.job(sed(says), sed(f"touch fixed; {says}")))
-    assert fleet.convoy("watch", job_id).good().out.count(answer) == 2
+    assert fleet.convoy("watch", job_id).good().out.count(answer.replace("ANSWER", "", 1)) == 2
     answers = fleet.convoy("watch", job_id, "-o", "json").json()["answers"]
     assert [one["answer"] for one in answers] == [answer] * 2
     assert answer in fleet.convoy("task", "show", answers[0]["task_id"]).out
@@ -613,7 +613,8 @@ def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(plac
     assert RULES[-1] not in prompts_in(claude) + prompts_in(codex)
     assert "Arguments: <it>" in prompts_in(claude)
     assert "check takes a few seconds" in claude.system and "- Break it too" in claude.system
-    assert "check takes a few seconds" in prompts_in(codex) and "- /break it" in str(codex.body)
+    assert "check takes a few seconds" in prompts_in(codex)
+    assert f"{OTHER_GOALS}\\n- Break it" in str(codex.body)
 
 
 def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place: Place) -> None:

@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
+from codeconvoy.orchestrator.views.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.cost import cost_line
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, subject_of
@@ -58,7 +59,7 @@ def summary(view: JobView, now: int, drafts: Sequence[tuple[str, str]] = ()) -> 
     yield from gate_summary(view)
     for task in view.tasks:
         if task.answer and campaign is None:  # those of a campaign explain what has resisted
-            yield "answer", f"{plain(subject_of(task.state.task))}: {plain(task.answer)}"
+            yield "answer", f"{plain(subject_of(task.state.task))}: {plain(without_mark(task.answer))}"
         if task.state.open_question is not None and task.state.open_question.preamble:
             yield "wrote", plain(task.state.open_question.preamble)
         yield from zip(("question", ""), question_lines(task.state), strict=False)

@@ -108,11 +108,11 @@ def test_the_answer_of_an_agent_that_has_edited_nothing_is_shown() -> None:
     world.imports()
     before, (task, _) = world.state, world.one(EditWork)
     found = msgspec.structs.replace(
-        before.tasks[task.task_id], status=TaskStatus.DONE, result=Worked(summary="It is not.")
+        before.tasks[task.task_id], status=TaskStatus.DONE, result=Worked(summary="**ANSWER:** It is not.")
     )
     after = msgspec.structs.replace(before, tasks=before.tasks.updated({task.task_id: found}))
     assert list(verbose_events(JobView(before), JobView(after))) == [
-        "codex Why is it slow?: done: It is not."
+        "codex Why is it slow?: done: **ANSWER:** It is not."
     ]
     assert dict(summary(JobView(after), 0))["answer"] == "Why is it slow?: It is not."
 

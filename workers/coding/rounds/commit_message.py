@@ -8,10 +8,10 @@ from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.coding.wording.messages import ANSWER, COMMIT, NOTHING_TO_DO, QUESTION
 from codeconvoy.workers.git.commit_text import is_trailer, message_from, tidy
 
-_OTHER_MARKS = "|".join((f"{ANSWER}:", f"{QUESTION}:", f"{REASON}:", INTENDED, NOTHING_TO_DO))
+_MARKS = "|".join((f"{COMMIT}:", f"{ANSWER}:", f"{QUESTION}:", f"{REASON}:", INTENDED, NOTHING_TO_DO))
 _GIVEN = re.compile(
     rf"(?:^```\w*\n)?^[ #]*(?P<markup>[*_`]*){COMMIT}(?:[*_`]*:|[*_`]*$)(?:(?P=markup)(?=\s))?\s*"
-    rf"(?:```\w*\n)?(?P<message>.*?)(?:^```$\n?|(?=^[ #*_`]*(?:{_OTHER_MARKS}))|\Z)",
+    rf"(?:```\w*\n)?(?P<message>.*?)(?:^```$\n?|(?=^[ #*_`]*(?:{_MARKS}))|\Z)",
     re.DOTALL | re.MULTILINE,
 )
 """Models like to write the mark in bold, or to put the message into a code block."""

@@ -94,6 +94,7 @@ def test_the_message_is_the_agent_s_own_or_else_the_goal(goal, own, earlier, mes
         ("## COMMIT\n```\nAdd tags\n\nWhy.\n```\nAnything else?", "Add tags\n\nWhy.", "Anything else?"),
         ("Done.\n```\nCOMMIT: Add tags\n```\nBye", "Add tags", "Done.\nBye"),
         ("COMMIT: Drop tags\n\nREASON: they are gone", "Drop tags", "REASON: they are gone"),
+        ("```sql\nCOMMIT\n```\nDone.\nCOMMIT: Add tags", "Add tags", "```sql\nCOMMIT\n```\nDone."),
         ("It runs COMMIT: twice\nCOMMITTED: yes", "", "It runs COMMIT: twice\nCOMMITTED: yes"),
     ],
 )

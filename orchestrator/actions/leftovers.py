@@ -110,7 +110,8 @@ class Leftovers:
             path for path in (task.path, *task.also) if path in state.changed and path not in taken_back
         )
         has_work = bool(changed) or task.role not in self.without_drafts
-        feedback = unit.reason if taken_back else "".join(task.feedback[-1:] if has_work else ())
+        has_fault = has_work and not task.is_confirmation
+        feedback = unit.reason if taken_back else "".join(task.feedback[-1:] if has_fault else ())
         progress = RetriedTask(
             index=0,
             continues=(task.task_id, *task.continues) if has_work else (),

@@ -41,11 +41,12 @@ def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> J
                 priority=task.priority,
             )
         )
+        has_fault = state.status is not TaskStatus.DONE and not task.is_confirmation
         retried = RetriedTask(
             index=index,
             continues=(task.task_id, *work.continues),
             messages=work.messages,
-            feedback="".join(work.feedback[-1:])[:MAX_REASON_CHARS] * (state.status is not TaskStatus.DONE),
+            feedback="".join(work.feedback[-1:])[:MAX_REASON_CHARS] * has_fault,
         )
         continued.append(with_veto(job, state, retried))
     retry = Retry(

@@ -7,6 +7,7 @@ import pytest
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy, Tried
 from codeconvoy.schemas.job.fold import fold
+from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.step import MAX_OVERTAKEN
 from codeconvoy.schemas.job.test_paths import test_path_for
@@ -208,6 +209,7 @@ def test_the_confirmation_of_a_merge_costs_no_round_and_needs_no_rework_in_the_l
         task, work = world.one(EditWork)
         assert (task.is_confirmation, task.terms.is_last_round, work.confirmations) == (True, True, rounds)
     assert not world.state.tally.unresolved
+    assert not follow_up(world.state, [world.state.tasks[task.task_id]]).retry.tasks[0].feedback
 
 
 def test_a_rework_that_others_overtake_does_not_count_as_a_round() -> None:

@@ -52,6 +52,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     OTHER_GOALS_FILE,
     first_message,
     other_goals_note,
+    paragraphs,
     standing_rules,
 )
 from codeconvoy.workers.coding.wording.hand_edits import edited_by_hand_message
@@ -351,7 +352,8 @@ class EditRound:
                 changed = {**await self._landed_since(draft.snapshot), **changed}
         if resolve:
             changed = self._beside_conflicts(changed, conflicting, {edit.path for edit in drafted})
-        self._objection = stored.objection
+        # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
+        self._objection = paragraphs(messages.confirm_message(self.checkout.to_confirm), stored.objection)
         parts = request, resolve, stored.objection, messages.lost_message(stored.left_out)
         return "\n\n".join(filter(None, (*parts, messages.changes_message(changed))))
 

@@ -113,7 +113,9 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:
     """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
     named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
-    message = messages.conflict_message([path for path, _, question in undoings if question == MARKED], {})
+    message = messages.conflict_message(
+        [path for path, _, question in undoings if question == MARKED], {}, ()
+    )
     return Objection(f"it would undo the work of others in {named}", message)
 
 

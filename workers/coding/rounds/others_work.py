@@ -14,7 +14,7 @@ from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Edit, Not
 from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.coding.wording.messages import confirm_message, conflict_message
+from codeconvoy.workers.coding.wording.messages import confirm_message, conflict_message, refusal_message
 from codeconvoy.workers.coding.wording.undo_notice import (
     BY_HOOK,
     OtherChanges,
@@ -89,7 +89,7 @@ class OthersWork:
             self._restored = [overlap for overlap in draft.result.overlaps if not overlap.is_undone]
 
     async def explain_conflicts(
-        self, paths: Collection[str], drafted: Sequence[Edit]
+        self, paths: Mapping[str, str], drafted: Sequence[Edit]
     ) -> tuple[str, OtherChanges]:
         """Return the request to resolve a draft's conflicts or confirm its merges, and the other changes.
 
@@ -112,14 +112,20 @@ class OthersWork:
         ]
         labelled = await asyncio.to_thread(_labelled, collected, marked, work, changes)
         await asyncio.to_thread(self._checkout.write_edits, labelled.values())
-        aside = {original_of(path) for path in collected}
-        unmarked = {
-            path: any(f"{name}/".startswith(f"{path}/") for name in aside)
-            for path in paths
-            if path not in marked
+        originals = {original_of(path) for path in collected}
+        aside = {
+            path: reason
+            for path, reason in paths.items()
+            if path not in marked and any(f"{name}/".startswith(f"{path}/") for name in originals)
         }
+        back = [path for path in paths if path not in marked and path not in aside]
         shown = undone_changes(undoings, _titles(changes), work.contents, _contents(edits))
-        requests = conflict_message(marked, unmarked), confirm_message(to_confirm)
+        refusals = {path: reason for path, reason in self._checkout.refusals.items() if path in marked}
+        requests = (
+            conflict_message(marked, aside, back),
+            refusal_message(refusals),
+            confirm_message(to_confirm),
+        )
         return "\n\n".join(filter(None, requests)), shown
 
     async def reconcile(self, collected: Collected) -> Reconciled:

@@ -10,7 +10,7 @@ from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.coding.wording.undo_notice import OtherChanges, list_changes
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.markers import aside_of
-from codeconvoy.workers.tasks.checks.commands.causes import find_cause
+from codeconvoy.workers.tasks.checks.commands.causes import digest_of, find_cause
 
 NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"
@@ -74,12 +74,13 @@ def rebased_message(conflicts: Collection[str], changed: Sequence[str]) -> str:
     return f"Read these files again, since they have changed on the branch: {listed(paths)}" if paths else ""
 
 
-def conflict_message(marked: Sequence[str], unmarked: Mapping[str, bool]) -> str:
+def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequence[str]) -> str:
     """Ask the agent to resolve conflicts; empty if there are none.
 
     Args:
         marked: the files with conflict markers.
-        unmarked: the other files, and whether the agent's version is set aside.
+        aside: the files whose version by the agent is set aside, with the reason.
+        back: the other files.
     """
     parts = []
     if marked:
@@ -89,17 +90,22 @@ def conflict_message(marked: Sequence[str], unmarked: Mapping[str, bool]) -> str
         )
     if locks := tuple(filter(is_lock_file, marked)):
         parts.append(f"Don't merge {listed(locks)} by hand: {REGENERATE}.")
-    if aside := [path for path, is_aside in unmarked.items() if is_aside]:
+    if aside:
         parts.append(
-            f"Decide what becomes of {listed(aside)}, which git can't merge. Each is as others have left it, "
-            f"and your version is beside it, as in {aside_of(aside[0])}: move that back, or delete it."
+            f"Decide what becomes of these files, which could not be merged: {listed(with_reasons(aside))}. "
+            "Each is as others have left it, and your version is beside it, as in "
+            f"{aside_of(next(iter(aside)))}: move that back, or take what is needed from it and delete it."
         )
-    if back := [path for path, is_aside in unmarked.items() if not is_aside]:
+    if back:
         parts.append(
             f"Decide what becomes of {listed(back)}. Others have changed what you have deleted or moved, so "
             "each is as they have left it."
         )
     return "\n".join(parts)
+
+
+def refusal_message(refusals: Mapping[str, str]) -> str:
+    return f"Simply keeping both sides would break {listed(with_reasons(refusals))}." if refusals else ""
 
 
 def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
@@ -244,7 +250,7 @@ def _failure(output: str, cause: str) -> str:
 def hook_message(output: str, edited: Sequence[str]) -> str:
     """Return the refusal of the project's hooks, which have edited these files themselves."""
     note = f" It has already edited {listed(edited)}: read them again first." if edited else ""
-    output = last_lines(output, MAX_OUTPUT_CHARS)
+    output = output if len(output) <= MAX_OUTPUT_CHARS else digest_of(output)
     request = "Correct your changes, which the project's pre-commit hook refuses. Don't change the hook."
     return f"{request}{note}\n\n{output}"
 

@@ -47,6 +47,8 @@ class Checkout:
         self._mover = Mover(self._work, newer)
         self.to_confirm: Mapping[str, tuple[str, ...]] = {}
         """`Moved.to_confirm` of the last move."""
+        self.refusals: Mapping[str, str] = {}
+        """`Moved.refusals` of the last move."""
 
     @property
     def snapshot(self) -> int:
@@ -100,7 +102,7 @@ class Checkout:
             Unavailable: the snapshot can't be read.
         """
         moved = await self._mover.move_to(number, with_markers=with_markers, all_rules=all_rules)
-        self.to_confirm = moved.to_confirm
+        self.to_confirm, self.refusals = moved.to_confirm, moved.refusals
         return moved
 
     async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:

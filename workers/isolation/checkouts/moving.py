@@ -42,6 +42,8 @@ class Moved:
     these were not wanted, they are as the program has left them, and the checkout went no further."""
     to_confirm: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The functions and classes that a rule has merged and the program has to read, by path."""
+    refusals: Mapping[str, str] = field(default_factory=dict)
+    """See `Move.refusals`."""
 
 
 class Newer(Protocol):
@@ -109,7 +111,12 @@ class Mover:
         updated = best.files.keys() - merged - best.conflicts.keys()
         all_conflicts = best.conflicts or conflicts
         return Moved(
-            best.tree.number, tuple(sorted(updated)), tuple(sorted(merged)), all_conflicts, best.to_confirm
+            best.tree.number,
+            tuple(sorted(updated)),
+            tuple(sorted(merged)),
+            all_conflicts,
+            best.to_confirm,
+            best.refusals,
         )
 
     def _apply(self, move: Move, listing: Listing, differences: Differences, *, clear: bool) -> bool:

@@ -48,6 +48,8 @@ class Move:
     """Files that both sides have changed and git can't merge, with the reason."""
     to_confirm: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """See `MergedFile.to_confirm`; by path."""
+    refusals: dict[str, str] = field(default_factory=dict)
+    """The conflicts that git has merged into a broken file. Their markers don't show the reason."""
 
 
 def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
@@ -95,6 +97,7 @@ def plan_move(
         new.contents.add(wanted[file.path].blob, file.content)
         if against := objections(file.path, file.content, file.sides):
             clash = Clash(file.path, "; ".join(against), file.sides, wanted[file.path].mode)
+            move.refusals[file.path] = clash.reason
             _resolve(clash, move, wanted, mine)
         elif file.to_confirm:
             move.to_confirm[file.path] = file.to_confirm

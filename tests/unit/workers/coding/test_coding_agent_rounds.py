@@ -3,6 +3,7 @@
 import asyncio
 from pathlib import Path
 from shutil import rmtree
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.coding.rounds import editing
+from codeconvoy.workers.coding.wording.messages import hook_message
 from tests.support.agents.agent_rounds import Agent, Script, follow, two
 from tests.support.worlds.checkout_world import as_agent, shell
 
@@ -310,3 +312,29 @@ def test_only_a_conversation_confirms_merges_and_not_for_ever(tmp_path, session,
     editing = agent.begin(lambda root: (root / "b.py").write_text("x = 2\n"))
     editing.run.session_id = session
     assert asyncio.run(editing.complete(None)).confirms_merges is confirms
+
+
+def test_an_agent_learns_why_a_clean_merge_was_refused(tmp_path):
+    function = b"def total():\n    return %d\n"
+    agent = Agent(tmp_path)
+    agent.interrupt_round(write("two.py", two(1, 1) + function % 1))
+    agent.world.edit({"two.py": function % 2 + two(1, 1)})
+    agent.do_round(write("two.py", function % 3 + two(1, 1)))
+    assert "would break two.py (both sides add" in agent.told
+
+
+def test_a_merge_is_still_to_be_read_after_its_confirmation_was_stopped(tmp_path):
+    source = b"def greet(name, title=None%s):\n    return name\n"
+    agent = Agent(tmp_path, {"b.py": source % b""})
+    agent.interrupt_round(write("b.py", source % b", loud=False"))
+    agent.world.edit({"b.py": source % b", formal=False"})
+    agent.task = replace(agent.task, work=replace(agent.task.work, confirmations=(1,)))
+    editing = agent.begin(print)
+    asyncio.run(editing._resume(agent.former))
+    editing.tools.redact, editing.tools.writer = str, SimpleNamespace(record=lambda *_: agent.former.proposal)
+    assert "Read `greet` in b.py again" in asyncio.run(editing.collect_draft()).objection
+
+
+def test_a_long_refusal_of_a_hook_keeps_its_first_error():
+    output = "ruff....Failed\n- hook id: ruff\n\na.py:1:1: F401 unused\n" + "other....Passed\n" * 1000
+    assert "- hook id: ruff\na.py:1:1: F401 unused" in hook_message(output, ())

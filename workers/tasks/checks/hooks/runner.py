@@ -154,7 +154,7 @@ class HookRunner:
             return HookResult(problem=failed.cause)
         if outcome.has_passed:
             return HookResult(edits=edits)
-        refusal = without_colours(outcome.output) or outcome.cause
+        refusal = without_colours(max(outcome.output, outcome.excerpt, key=len)) or outcome.cause
         failed_hooks = FAILED_HOOK.findall(refusal)
         cause = shorten(f"{failed_hooks[-1]} failed") if failed_hooks else outcome.cause
         return HookResult(refusal, edits=edits, cause=cause)

@@ -6,6 +6,7 @@ git compares lines, and to join two edits of a line is to rewrite it. So this co
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import product
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.losses import hunks, is_like, without_comments
@@ -17,6 +18,8 @@ _BRANCHES = frozenset({"if", "elif", "else"})
 _DOCUMENTS = (".md", ".markdown", ".mdx", ".rst", ".adoc")
 _NEARBY = 2
 """Edits with up to this many lines between them count as one, since joining often breaks lines anew."""
+_MAX_COMPARISONS = 100_000
+"""Of removed with inserted lines. Beyond it, every rewritten line counts as gone."""
 
 Tokens = tuple[str, ...]
 
@@ -48,66 +51,74 @@ def is_gone(change: TextChange, edited: TextChange, other_files: Iterable[TextCh
         edited: the agent's edit of that file, made on a version that has the change.
         other_files: its further edits, to which it may have moved lines.
     """
-    theirs, mine = _edits(change), _edits(edited, _NEARBY)
-    whole = _Edit(*([line for edit in theirs for line in edit[side]] for side in (0, 1)))
+    theirs = _edits(change)
+    whole = _Edit(
+        [line for edit in theirs for line in edit.old], [line for edit in theirs for line in edit.new]
+    )
     if Counter(whole.old) == Counter(whole.new):  # only the layout or the order has changed
         return _distance(change.before, edited.after) < _distance(change.after, edited.after)
-    moved = _new_lines(edit for file in other_files for edit in _edits(file))
-    lost = _new_lines(map(_reverse, mine)) - moved
-    own_code = _added_code(whole)  # without what it has only moved
-    for line in _lines(edited.path, as_utf_8(edited.after).decode(errors="replace")):
-        if not line.code:  # a repeated heading or comment says nothing new
-            del lost[line]
-    return any(_drops(edit, own_code, mine, lost) or _revives(edit, mine) for edit in theirs)
-
-
-def _drops(theirs: _Edit, own_code: Counter[str], mine: Sequence[_Edit], lost: Counter[_Line]) -> bool:
-    """Return whether any of their code is missing, or half of their words in a line of prose."""
-    rewritten = [line for line in theirs.new if line in lost and line not in theirs.old]
-    places = [edit for edit in mine if any(line in edit.old for line in rewritten)]
-    old = [line for edit in places for line in edit.old if line in lost]
-    new = [line for edit in places for line in edit.new if line in lost or line not in edit.old]
-    if (_code(old) - _code(new)) & _code(rewritten) & _added_code(theirs) & own_code:
+    mine, own_code = _AgentEdits(edited, other_files), _added_code(whole)  # without what it has only moved
+    if len(whole.old) * len(mine.inserted) > _MAX_COMPARISONS:
         return True
-    prose, kept = _prose(theirs.new) - _prose(theirs.old), _prose(new)
-    own_words = (Counter(line.prose) & prose for line in rewritten)
-    return any(words and 2 * (words - kept).total() >= words.total() for words in own_words)
+    return any(mine.drop(edit, own_code) or mine.revive(edit) for edit in theirs)
 
 
-def _revives(theirs: _Edit, mine: Sequence[_Edit]) -> bool:
-    """Return whether something that they have removed is back."""
-    removed = _added_code(_reverse(theirs))
-    if theirs.new and removed and not _added_code(theirs):  # they have shortened lines
-        places = (edit for edit in mine if any(line in edit.old for line in theirs.new))
-        if any(removed <= _added_code(edit) for edit in places):
+class _AgentEdits:
+    """An agent's edits of one file."""
+
+    def __init__(self, edited: TextChange, other_files: Iterable[TextChange]) -> None:
+        self._edits = edits = _edits(edited, _NEARBY)
+        moved = _new_lines(edit for file in other_files for edit in _edits(file))
+        # A heading or comment that was there twice has lost nothing.
+        prose = {line for line in _lines(edited.path, edited.after) if not line.code}
+        self._lost = (_new_lines(map(_reverse, edits)) - moved).keys() - prose
+        self._replacing: dict[_Line, set[int]] = {}
+        for index, edit in enumerate(edits):
+            for line in edit.old:
+                self._replacing.setdefault(line, set()).add(index)
+        # A line that the agent has only edited is not back, however much it resembles a deleted one.
+        longer = (line for edit in edits if len(edit.new) > len(edit.old) for line in edit.new)
+        self.inserted = _new_lines(edits).keys() & longer
+
+    def drop(self, theirs: _Edit, own_code: Counter[str]) -> bool:
+        """Return whether any of their code is missing, or half of their words in a line of prose."""
+        rewritten = [line for line in _new_lines([theirs]).elements() if line in self._lost]
+        # Without the lines between two edits that count as one.
+        places = [(Counter(edit.old), Counter(edit.new)) for edit in self._edits_of(rewritten)]
+        old = [line for before, after in places for line in (before - after).elements() if line in self._lost]
+        new = [line for before, after in places for line in (after - before).elements()]
+        if (_code(old) - _code(new)) & _code(rewritten) & _added_code(theirs) & own_code:
             return True
-    # A line that the agent has only edited is not back, however much it resembles a deleted one.
-    new_lines = _new_lines(mine)
-    inserted = [
-        line for edit in mine if len(edit.new) > len(edit.old) for line in edit.new if line in new_lines
-    ]
-    if theirs.new:
-        return any(line in inserted and line not in theirs.new for line in theirs.old)
-    return any(
-        is_like(old.code or old.prose, new.code or new.prose) for old in theirs.old for new in inserted
-    )
+        prose, kept = _prose(theirs.new) - _prose(theirs.old), _prose(new)
+        own_words = (Counter(line.prose) & prose for line in rewritten)
+        return any(words and 2 * (words - kept).total() >= words.total() for words in own_words)
+
+    def revive(self, theirs: _Edit) -> bool:
+        """Return whether something that they have removed is back."""
+        if not theirs.new:
+            pairs = product(theirs.old, self.inserted)
+            return any(is_like(old.code or old.prose, new.code or new.prose) for old, new in pairs)
+        removed = _added_code(_reverse(theirs))
+        has_shortened = bool(removed) and not _added_code(theirs)
+        if has_shortened and any(removed <= _added_code(edit) for edit in self._edits_of(theirs.new)):
+            return True
+        return not self.inserted.isdisjoint(_new_lines([_reverse(theirs)]))
+
+    def _edits_of(self, lines: Iterable[_Line]) -> list[_Edit]:
+        indices = {index for line in lines for index in self._replacing.get(line, ())}
+        return [self._edits[index] for index in sorted(indices)]
 
 
 def _edits(change: TextChange, nearby: int = 0) -> list[_Edit]:
-    before, after = as_utf_8(change.before), as_utf_8(change.after)
-    old, new = (_lines(change.path, text.decode(errors="replace")) for text in (before, after))
+    old, new = _lines(change.path, change.before), _lines(change.path, change.after)
     return [
-        _Edit(
-            *(
-                [lines[n] for n in numbers if any(lines[n])]
-                for lines, numbers in zip((old, new), hunk, strict=True)
-            )
-        )
-        for hunk in hunks(before, after, nearby)
+        _Edit([old[n] for n in hunk.old if any(old[n])], [new[n] for n in hunk.new if any(new[n])])
+        for hunk in hunks(as_utf_8(change.before), as_utf_8(change.after), nearby)
     ]
 
 
-def _lines(path: str, text: str) -> list[_Line]:
+def _lines(path: str, content: bytes) -> list[_Line]:
+    text = as_utf_8(content).decode(errors="replace")
     rows = text.split("\n")
     codes = (
         [""] * len(rows) if path.lower().endswith(_DOCUMENTS) else without_comments(path, text).split("\n")

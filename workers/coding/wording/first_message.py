@@ -170,7 +170,8 @@ def _services_note(task: Task) -> str:
 
 def protection_notice(task: Task) -> str:
     globs = task.terms.protect
-    return f"Don't create, change or delete files that match {listed(globs)}." if globs else ""
+    notice = f"Don't create, change or delete files that match {listed(globs)} (patterns as in .gitignore)."
+    return notice if globs else ""
 
 
 def campaign_notice(task: Task) -> str:
@@ -179,14 +180,14 @@ def campaign_notice(task: Task) -> str:
     consequence = "is refused" if quota.forbids_silencing else "is sent back, and reported to the user"
     condition = (
         "it fixes at least one of yours, and more than it causes. A right fix may reveal problems in other "
-        "lines, such as callers. That is welcome, and does not count against it"
+        "lines, such as callers. Fix those too if they are few; the rest become new tasks"
         if quota.claims
         else "the total does not rise"
     )
     return (
-        "Other agents fix the other problems, so leave those alone. Line numbers may have moved. Your change "
-        f"is accepted only if {condition}. Correct the code: a change that hides problems with comments, "
-        f"casts or a type such as `Any`, edits the tool's settings or deletes files {consequence}."
+        "Other agents fix the other existing problems, so leave those alone. Line numbers may have moved. "
+        f"Your change is accepted only if {condition}. Correct the code: a change that hides problems with "
+        f"comments, casts or a type such as `Any`, edits the tool's settings or deletes files {consequence}."
     )
 
 

@@ -53,7 +53,10 @@ def user_messages(sent: Sequence[UserMessage]) -> str:
 
 def again_message(task: Task) -> str:
     """Ask the agent to act on its feedback in a further round."""
-    parts = ["Revise your work, and finish the task. It has not been accepted yet:", *task.feedback[-1:]]
+    parts = [
+        "Act on the following, and finish the task. Your edits are kept, but not merged yet:",
+        *task.feedback[-1:],
+    ]
     if task.terms.hold:
         parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
     return "\n\n".join(parts)

@@ -102,11 +102,13 @@ def _new_suppressions(files: Sequence[EditedFile], evasions: Sequence[Evasions])
                 elif not any(other == (candidate[0], _ALL) for _, other in old_pairs):  # else it was narrowed
                     added.append((file.path, at + 1, _subject(after, at), candidate))
             removed.update((_subject(before, at), suppression) for at, suppression in old_pairs)
+    by_place = defaultdict[str, list[str]](list)
     for path, line, subject, (directive, rule) in added:
         if removed[subject, (directive, rule)]:  # it has moved with its code
             removed[subject, (directive, rule)] -= 1
         else:
-            yield f"{path}:{line} ({directive}{'' if rule == _ALL else f' {rule}'})"
+            by_place[f"{path}:{line}"].append(directive if rule == _ALL else f"{directive} {rule}")
+    return (f"{place} ({', '.join(dict.fromkeys(names))})" for place, names in by_place.items())
 
 
 def _lines(content: bytes | None) -> list[str]:

@@ -17,6 +17,7 @@ def found(finder, *edits, others=None):
     [
         ("f()  # type: ignore[call-arg]", "type: ignore call-arg"),
         ("f()  #NOQA", "noqa"),
+        ("f()  # type: ignore[misc, call-arg]", "type: ignore misc, type: ignore call-arg"),
         ("# ruff: noqa: F401", "ruff: noqa F401"),
         ("# mypy: ignore-errors", "mypy: ignore-errors"),
         ("f()  # pylint: disable=no-member", "pylint: disable no-member"),

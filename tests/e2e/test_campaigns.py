@@ -116,7 +116,7 @@ def test_a_true_type_lands_and_the_errors_of_its_callers_become_work(
     repo = repository(tmp_path / "typed", {path: text.encode() for path, text in spoilt.items()})
     ended = fleet.run_job(campaign(repo, "Add the types", "mypy --strict .", ("typist",), max_rounds=1))
     assert (ended["status"], ended["campaign"]["silenced"]) == ("succeeded", []), ended["reason"]
-    assert (len(ended["units"]), ended["campaign"]["revealed"]) == (tasks, revealed)
+    assert (ended["units"], ended["campaign"]["revealed"]) == ({"done": tasks}, revealed)
     assert texts_of(repo, "result") == TYPED and "has no check" in ended["warnings"][0]
 
 

@@ -28,7 +28,8 @@ from codeconvoy.workers.tasks.checks.finder.totals import printed_total
 
 _FIRST_SHELL_STATUS = 124
 """A status of at least this means a timeout, a program that could not start, or a signal."""
-_BROKEN_PIPE = 141
+_NOT_STARTED = (126, 127)
+_BROKEN_PIPE, _TERMINATED = 141, 143
 _FILTERED = "The finder's filter drops this problem, but it keeps the tool from checking everything."
 _REWRITTEN = "the finder rewrites this file; run it, and keep what it writes"
 _FORMATS = "Make it print 'path:line: text', paths, SARIF or JUnit, and nothing if no problem is left"
@@ -43,6 +44,8 @@ _TASK_RUNNER = re.compile(
 """These print much, but pass on the failure of what they run."""
 _CHAIN = re.compile(r"&&|^(?:\./|(?:ba)?sh )|\.sh\b")
 _ENTER_FOLDER = re.compile(r"\bcd \S+ *&& *")
+_WRITES_FILE = re.compile(r">(?!>|\s*/dev/null)|\s(?:-o|--output(?:-file)?)[ =]")
+_LAST_FILTER = re.compile(r"(?:^|\|)\s*(?:git grep|[ef]?grep|rg|[gm]?awk|sed|sort|cut|jq)\s[^|]*$")
 _CUT_OFF = re.compile(r"\|\s*(?:head|tail)\b")
 _CONFIGURATION = re.compile(r"(?:\.(?:ini|cfg)|pyproject\.toml|Cargo\.toml|go\.mod|tsconfig[\w.]*\.json)$")
 _PLACE = re.compile(
@@ -57,10 +60,13 @@ _CRASH = re.compile(
     r"|Killed|Segmentation fault.*|Exception in thread .*|\S+: error: INTERNAL ERROR.*"
     r"|\S+: No module named .*|ruff failed"
     r"|\S*sh: (?:line )?(?:\d+: )?\S+: (?:(?:command )?not found|Permission denied|No such file.*)"
+    r"|\S*sh: (?:line )?(?:\d+: )?cd: .*|g?make\S*: .* Error 12[67] \(ignored\)"
     r"|(?:grep|rg|find|xargs): (?!warning|.*binary file matches).*)$",
     re.MULTILINE,
 )
-_FAILURE = re.compile(r"^(?:\S+: )?(?:error|usage|npm (?:error|ERR!))\b.*", re.IGNORECASE | re.MULTILINE)
+_FAILURE = re.compile(
+    r"^(?:\S+: )?(?:error|usage|npm (?:error|ERR!)|No Python files found)\b.*", re.IGNORECASE | re.MULTILINE
+)
 _RUNNER_LOG = re.compile(
     r"^(?:npm \w|Error: ERR_PNPM_RECURSIVE|\W*\"pnpm recursive|\W*ELIFECYCLE|\$ |\w*make\S*: \*\*\*"
     r"|(?:\S+#\S+:)? +(?:ERROR|WARNING)  ).*",
@@ -110,6 +116,8 @@ class FinderRun:
     rewritten: Sequence[str] = ()
     """The files of the repository that it has changed in its copy."""
     stages: Sequence[PipeStage] = ()
+    ignored: Sequence[tuple[str, int]] = ()
+    """Each command before `;` or `|| true`, with its highest status."""
     packages: Mapping[str, str] = field(default_factory=dict)
     """The name of the npm package in each folder that has one."""
 
@@ -170,6 +178,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     unfiltered = [problem for listed, _ in tools for problem in listed]
     has_stopped = _has_stopped("\n".join((stdout, stderr, *(output for _, output in tools))))
     problems += (stops := _filtered_stops(run, problems, unfiltered, has_stopped))
+    _require_no_ignored_failure(run, stderr, has_result=bool(problems or unfiltered))
     if not problems and not (total and total == len(unfiltered) and _excludes(run)):
         _require_whole_pipe(run, unfiltered, has_stopped)
         stderr = _RUNNER_LOG.sub("", stderr) if unfiltered else stderr
@@ -304,6 +313,17 @@ def _require_no_crash(output: str) -> None:
         raise UnreadableFinder(
             f"it crashed{_quote(output if crash[0].startswith('Traceback') else '', crash[0])}"
         )
+
+
+def _require_no_ignored_failure(run: FinderRun, stderr: str, *, has_result: bool) -> None:
+    """Status 1 may mean no match. What is sure to be a failure is refused before any agent is paid."""
+    for command, status in run.ignored:
+        words = _ENTER_FOLDER.sub("", without_quotes(command))
+        if status in (0, 1, _BROKEN_PIPE, _TERMINATED) or (status in _NO_MATCH and _SEARCH.search(words)):
+            continue
+        is_of_filter = _LAST_FILTER.search(words) and "&&" not in words and "pipefail" not in run.command
+        if status in _NOT_STARTED or is_of_filter or not (has_result or _WRITES_FILE.search(words)):
+            raise UnreadableFinder(f"`{command[:200]}` in it failed with status {status}{_quote(stderr)}")
 
 
 def _require_clean_run(run: FinderRun, sections: list[Section], stderr: str, paths: PrintedPaths) -> None:

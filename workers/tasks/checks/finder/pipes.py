@@ -1,4 +1,4 @@
-"""Rewrites a finder's command so that it records each stage of its pipes.
+"""Rewrites a finder's command so that it records each stage of its pipes, and each status that it ignores.
 
 A pipe has the status and the output of its last command only, and /bin/sh need not know `pipefail`. That
 option would not do anyway: a linter fails if it finds problems, so its output must explain its status.
@@ -15,6 +15,9 @@ _OPENING = frozenset({"{", "if", "for", "while", "until"})
 _CLOSING = frozenset({"}", "fi", "done"})
 _LEADING = frozenset({"then", "else", "elif", "do", "!"})
 _SEPARATORS = frozenset({"&&", "||", ";", "&", "\n"})
+_IGNORES_STATUS = re.compile(r"\|\|\s*(?:true|:|exit 0)(?![^\s;)])|[;\n](?!\s*(?:then\s|do\s|in\s|$))")
+
+_Span = tuple[int, int]
 
 
 class PipeStage(NamedTuple):
@@ -31,6 +34,8 @@ class TracedCommand(NamedTuple):
 
     line: str
     stages: list[str]
+    ignored: list[str]
+    """The commands before `;` or `|| true`. Number N appends its status to `$convoy_pipe.ignored.N`."""
 
 
 def without_quotes(command: str) -> str:
@@ -39,7 +44,12 @@ def without_quotes(command: str) -> str:
 
 
 def trace_pipes(command: str) -> TracedCommand:
-    spans, insertions = _stage_spans(without_quotes(command)), []
+    (spans, ignored), insertions = _spans(without_quotes(command)), []
+    for number, (_, end) in enumerate(ignored):
+        # Neither `$?` nor the effect of `set -e` may change.
+        record = f'(s=$?; echo $s >>"$convoy_pipe.ignored.{number}"; exit $s)'
+        position, text = (end + 2, f" {record} ||") if command[end] == "|" else (end + 1, f" {record} && :;")
+        insertions.append((position, -len(command), text))
     for number, (start, end) in enumerate(spans):
         record = f'"$convoy_pipe.{number}"'
         # The space keeps `$(` from becoming `$((`.
@@ -48,20 +58,27 @@ def trace_pipes(command: str) -> TracedCommand:
     line = command
     for position, _, text in sorted(insertions, reverse=True):
         line = line[:position] + text + line[position:]
-    return TracedCommand(line, [command[start:end].strip() for start, end in spans])
+    stages, lists = ([command[start:end].strip() for start, end in parts] for parts in (spans, ignored))
+    return TracedCommand(line, stages, lists)
 
 
-def _stage_spans(command: str) -> list[tuple[int, int]]:
-    """Return where each command before a `|` starts and ends; nothing for syntax that is not known here."""
+def _spans(command: str) -> tuple[list[_Span], list[_Span]]:
+    """Return the commands before a `|`, and those whose status is ignored; none for unknown syntax."""
     if _UNTRACEABLE.search(command):
-        return []
-    spans = []
+        return [], []
+    spans, ends = list[_Span](), list[_Span]()
+    list_starts: dict[int, int] = {}  # of commands that `|`, `&&` or `||` join, by level of nesting
     starts: list[int | None] = [None]  # of the current command, at each level of nesting
     for token in _TOKEN.finditer(command):
         word, start = token[0], starts[-1]
+        if start is not None:
+            list_starts.setdefault(len(starts), start)
+            ends.append((list_starts[len(starts)], token.start()))
+            if word in (";", "&", "\n", ")"):
+                del list_starts[len(starts)]
         if word == "|":
             if start is None:
-                return []
+                return [], []
             spans.append((start, token.start()))
             starts[-1] = None
         elif word in _SEPARATORS or (start is None and word in _LEADING):
@@ -69,11 +86,12 @@ def _stage_spans(command: str) -> list[tuple[int, int]]:
         elif word == ")" or (start is None and word in _CLOSING):
             starts.pop()
             if not starts:
-                return []
+                return [], []
             if command.endswith("()", 0, token.end()):  # the body of a function follows
                 starts[-1] = None
         else:
             starts[-1] = token.start() if start is None else start
             if word == "(" or (start is None and word in _OPENING):
                 starts.append(None)
-    return spans if len(starts) == 1 else []
+    ignored = [(start, end) for start, end in ends if _IGNORES_STATUS.match(command, end)]
+    return (spans, ignored) if len(starts) == 1 else ([], [])

@@ -26,7 +26,7 @@ from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, named_reports, read_listing
-from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage, trace_pipes
+from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage, TracedCommand, trace_pipes
 from codeconvoy.workers.tasks.checks.finder.rewritten import rewritten_files
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
@@ -89,7 +89,7 @@ class SandboxFinders(Finders):
         )
         traced = trace_pipes(finder.command)
         reports = named_reports(finder.command, finder.directory, tree.files)
-        written = _WrittenFiles(tree, reports, traced.stages)
+        written = _WrittenFiles(tree, reports, traced)
         commands = SnapshotCommands(self._preparations, setup, log, written.collect)
         ended = await commands.run(f"{_REDIRECTION}\n{traced.line}", tree, seconds)
         if ended.failed_prerequisite is Prerequisite.SANDBOX:
@@ -114,6 +114,7 @@ class SandboxFinders(Finders):
             reports=written.reports,
             rewritten=written.rewritten,
             stages=written.stages,
+            ignored=written.ignored,
             packages=written.packages,
         )
 
@@ -124,11 +125,12 @@ class _WrittenFiles:
 
     tree: SnapshotTree
     report_paths: list[str]
-    stage_commands: list[str]
+    traced: TracedCommand
     texts: dict[str, str] = field(default_factory=lambda: dict.fromkeys((_FOLDER, _STDOUT, _STDERR), ""))
     reports: dict[str, bytes] = field(default_factory=dict)
     rewritten: list[str] = field(default_factory=list)
     stages: list[PipeStage] = field(default_factory=list)
+    ignored: list[tuple[str, int]] = field(default_factory=list)
     packages: dict[str, str] = field(default_factory=dict)
     room: int = MAX_OUTPUT_BYTES
 
@@ -141,7 +143,11 @@ class _WrittenFiles:
             self.reports = {
                 path: content for path in self.report_paths if (content := self._read(checkout, path))
             }
-            self.stages = [self._read_stage(home, *stage) for stage in enumerate(self.stage_commands)]
+            self.stages = [self._read_stage(home, *stage) for stage in enumerate(self.traced.stages)]
+            self.ignored = [
+                (command, self._read_status(home, f"{_PIPE}.ignored.{number}"))
+                for number, command in enumerate(self.traced.ignored)
+            ]
             self.packages = {
                 posixpath.dirname(path): _package_name(checkout.read(path, _MAX_MANIFEST_BYTES) or b"")
                 for path in self.tree.files
@@ -153,9 +159,11 @@ class _WrittenFiles:
                 self.rewritten = list(rewritten_files(checkout, self.tree, start))
 
     def _read_stage(self, home: Directory, number: int, command: str) -> PipeStage:
-        statuses = re.findall(rb"\d{1,3}", self._read(home, f"{_PIPE}.{number}.status"))
         output = self._read(home, f"{_PIPE}.{number}").decode(errors="replace")
-        return PipeStage(command, max(map(int, statuses), default=0), output)
+        return PipeStage(command, self._read_status(home, f"{_PIPE}.{number}.status"), output)
+
+    def _read_status(self, home: Directory, name: str) -> int:
+        return max(map(int, re.findall(rb"\d{1,3}", self._read(home, name))), default=0)
 
     def _read(self, directory: Directory, path: str) -> bytes:
         content = directory.read(path, max(self.room, 0) + 1) or b""

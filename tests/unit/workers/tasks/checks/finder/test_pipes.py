@@ -32,8 +32,17 @@ def run(tmp_path):
             )
             for number, stage in enumerate(traced.stages)
         ]
+        ignored = [
+            (traced.ignored[int(path.suffix[1:])], max(map(int, path.read_text().split())))
+            for path in tmp_path.glob("pipe.ignored.*")
+        ]
         return FinderRun(
-            command=command, status=shell.returncode, stdout=shell.stdout, stderr=shell.stderr, stages=stages
+            command=command,
+            status=shell.returncode,
+            stdout=shell.stdout,
+            stderr=shell.stderr,
+            stages=stages,
+            ignored=ignored,
         )
 
     return run
@@ -56,6 +65,8 @@ def listed(run):
         ("f() { echo a | cat; }; f", ["echo a"]),
         ("set -e; false | cat; echo on", ["false"]),
         ("yes | head -1", ["yes"]),
+        ("set -e; false && true; echo $?;echo a|cat; (exit 3) || true; false; echo on", ["echo a"]),
+        ("(exit 3) # why\n\necho $?; while false\ndo :; done; f()\n{\n false\n}\nf;\n", []),
         ("case a in a|b) echo c;; esac", []),
         ("cat <<END\na | b\nEND", []),
     ],
@@ -77,6 +88,10 @@ def test_tracing_changes_neither_output_nor_status(run, command, stages):
         "echo 'All checks passed!' | grep E3",
         "echo /dev/null | xargs grep -n x | sort",
         "ruff | grep -v b.py",
+        "grep x /dev/null || true",
+        "absent 2>/dev/null || grep x /dev/null",
+        "tsc >out; grep TS7006 out",
+        "grep -q x /dev/null || tsc >out; grep TS7006 out",
     ],
 )
 def test_a_filter_without_a_match_proves_zero(run, command):
@@ -100,6 +115,13 @@ def test_a_filter_without_a_match_proves_zero(run, command):
         ("lint | tail -1", "reported a failure"),
         ("lint | wc -l", "names no file"),
         ("false | cat; lint", "`false` in its pipe"),
+        ("absent 2>/dev/null || true", "`absent 2>/dev/null` in it failed with status 127"),
+        ("absent 2>/dev/null; lint", "status 127"),
+        ("(exit 2) || :", "status 2"),
+        ("lint | awk '{' || true", "failed with status"),
+        ("echo a.py:1: x; grep -s x absent || true", "`grep -s x absent` in it failed with status 2"),
+        ("sh -c 'cd absent; true'", "cd"),
+        ("echo 'warning: No Python files found under the given path(s)' >&2", "No Python files"),
     ],
 )
 def test_a_part_of_a_pipe_that_fails_proves_nothing(run, command, cause):

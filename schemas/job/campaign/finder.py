@@ -1,7 +1,12 @@
 """The finder of a campaign, or of a job that continues a campaign's tasks after its end."""
 
+import re
+
 from codeconvoy.schemas.campaign_records import Finder, Quota
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.named_checks import shell_line
+
+_TYPE_CHECKER = re.compile(r"\b(?:mypy|pyright|tsc)(?![\w./])")
 
 
 def finder_of(spec: JobSpec) -> Finder:
@@ -27,8 +32,15 @@ def quota_of(spec: JobSpec, claims: tuple[int, ...] = (), *, is_groundwork: bool
 
 
 def campaign_warnings(spec: JobSpec) -> list[str]:
-    if not spec.until or spec.check:
+    if not spec.until:
         return []
+    if spec.check:
+        shared = set(_TYPE_CHECKER.findall(spec.until)) & set(_TYPE_CHECKER.findall(shell_line(spec.check)))
+        return [
+            f"the check also runs {tool}, so a true type is sent back if it reveals errors there, until its "
+            f"agent has fixed them all. Leave {tool} out of the check (--check), and they become new tasks"
+            for tool in sorted(shared)
+        ]
     return [
         "the campaign has no check, and a search or a linter can't prove that the code still works. "
         "Set a check (--check)"

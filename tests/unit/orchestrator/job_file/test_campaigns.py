@@ -4,6 +4,7 @@ import pytest
 
 from codeconvoy.orchestrator.job_file.job_yaml import as_spec
 from codeconvoy.orchestrator.job_file.loading import problems, roles_asked
+from codeconvoy.schemas.job.campaign.finder import campaign_warnings
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.workers.roles.registry import load_roles
 
@@ -34,3 +35,11 @@ def test_a_campaign_needs_only_its_agents_and_keeps_a_deadline_that_it_names():
 )
 def test_a_mistake_names_its_field(fields, field):
     assert next(problems(as_spec(JOB | fields), load_roles(None))).field == field
+
+
+@pytest.mark.parametrize(
+    ("check", "tools"), [("pytest", []), ("mypy src && pytest", ["mypy"]), ({"types": "mypy"}, ["mypy"])]
+)
+def test_a_check_that_would_refuse_revealed_errors_gets_a_warning(check, tools):
+    warnings = campaign_warnings(as_spec(JOB | {"until": "mypy --strict .", "check": check}))
+    assert [warning.partition(",")[0] for warning in warnings] == [f"the check also runs {t}" for t in tools]

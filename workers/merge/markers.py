@@ -25,6 +25,11 @@ def has_conflict(content: bytes) -> bool:
     return _START.search(content) is not None
 
 
+def conflict_lines(content: bytes) -> list[int]:
+    """Return the numbers of the lines with which conflicts begin, from 1."""
+    return [number for number, line in enumerate(content.split(b"\n"), 1) if _START.match(line)]
+
+
 def new_marker(content: bytes, sides: Sequence[bytes]) -> str:
     """Return the first conflict marker, with any label, that no side holds; empty if there is none."""
     known = {line for side in sides for line in _MARKER.findall(side)}

@@ -16,12 +16,13 @@ from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.wording.first_message import MAX_OTHER_GOALS, Briefing, Network
 from codeconvoy.workers.ecosystems.catalog import command_for_some_tests
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import message_from, title_of
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 DISPATCH_SECONDS = 2.0
 """The wait for the projection of a task's job, which may lag behind the task."""
 PAUSES = (0.02, 0.2)
+_TELLING_WORDS = 4
 
 
 async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list[JobState]:
@@ -54,9 +55,15 @@ def briefing_of(
         check_seconds=next(filter(None, (_check_seconds(job, checks) for job in jobs)), 0.0),
         some_tests=tuple(dict.fromkeys(filter(None, selections))),
         network=network,
-        other_goals=tuple(title_of(goal) for goal in goals[:MAX_OTHER_GOALS]),
+        other_goals=tuple(_described(goal) for goal in goals[:MAX_OTHER_GOALS]),
         more_goals=len(goals[MAX_OTHER_GOALS:]),
     )
+
+
+def _described(goal: str) -> str:
+    """Return a goal's title. One of a few words, such as a heading, is followed by the next sentence."""
+    title, _, body = message_from(goal).partition("\n")
+    return f"{title}: {title_of(body)}" if body and len(title.split()) < _TELLING_WORDS else title
 
 
 def _check_seconds(job: JobState, checks: dict[str, str]) -> float:

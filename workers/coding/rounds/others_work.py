@@ -14,7 +14,12 @@ from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Edit, Not
 from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.coding.wording.messages import confirm_message, conflict_message, refusal_message
+from codeconvoy.workers.coding.wording.messages import (
+    confirm_message,
+    conflict_message,
+    markers_note,
+    refusal_message,
+)
 from codeconvoy.workers.coding.wording.undo_notice import (
     BY_HOOK,
     OtherChanges,
@@ -28,7 +33,13 @@ from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.merge.file_history import FileVersion, HistoryStep
 from codeconvoy.workers.merge.marker_labels import label_conflicts
-from codeconvoy.workers.merge.markers import drop_settled, has_conflict, original_of, take_own_side
+from codeconvoy.workers.merge.markers import (
+    conflict_lines,
+    drop_settled,
+    has_conflict,
+    original_of,
+    take_own_side,
+)
 from codeconvoy.workers.merge.restoration import MARKED, ConcurrentWork, Undoing
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -123,6 +134,7 @@ class OthersWork:
         refusals = {path: reason for path, reason in self._checkout.refusals.items() if path in marked}
         requests = (
             conflict_message(marked, aside, back),
+            markers_note({path: conflict_lines(collected[path].content or b"") for path in marked}),
             refusal_message(refusals),
             confirm_message(to_confirm),
         )

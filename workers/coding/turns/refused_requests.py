@@ -19,7 +19,7 @@ class Refusals:
             return ""
         listed = "".join(f"- {reason}\n" for reason in new)
         return (
-            f"Requests from your sandbox have failed:\n{listed}"
-            "The user gets this list too, and its advice is for them. Continue without these "
-            "requests. If the task can't be done without them, explain that in your last message."
+            "Requests from your sandbox have failed, and the user gets this report of them:\n"
+            f"{listed}Continue without these requests. If the task can't be done without them, explain that "
+            "in your last message."
         )

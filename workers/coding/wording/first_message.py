@@ -20,8 +20,8 @@ from codeconvoy.workers.isolation.services.ready_made import variables_of
 
 MAX_OTHER_GOALS = 10
 OTHER_GOALS = (
-    "Other agents have these tasks, so leave that work to them. If their changes meet yours, the one who "
-    "ends later is asked to join both:"
+    "Other agents have these tasks, so leave that work to them. If they change the same lines as you, "
+    "the one who ends later is asked to join both:"
 )
 OTHER_GOALS_FILE = "convoy-other-tasks.txt"
 

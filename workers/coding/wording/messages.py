@@ -33,6 +33,10 @@ COMMIT_REQUEST = (
     "in the style of the project's history, an empty line, and a few sentences on what changed and why. It "
     "describes your whole change. In later turns, give it again only if it is no longer true."
 )
+_BOTH_SIDES = (
+    "Make sure that the changes work together: an overload, a call or a branch that one of them added must "
+    "also handle what the others added. Correct that if needed, in their lines too."
+)
 OVERTAKEN = "Check that your work fits the changes below, and end your turn to hand it in again."
 FOLLOW_UP = "Go on with the task, and follow the user's message below."
 NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."
@@ -107,6 +111,12 @@ def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequ
     return "\n".join(parts)
 
 
+def markers_note(lines: Mapping[str, Sequence[int]]) -> str:
+    """Say where the conflicts of each file begin; empty if there are none."""
+    places = [f"{path}:{line}" for path, numbers in lines.items() for line in numbers]
+    return f"The conflicts begin at {listed(places)}." if places else ""
+
+
 def refusal_message(refusals: Mapping[str, str]) -> str:
     return f"Simply keeping both sides would break {listed(with_reasons(refusals))}." if refusals else ""
 
@@ -118,9 +128,7 @@ def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
     )
     return bool(merged) * (
         f"Read {places} again. Others have changed the same code, and a program has merged both versions "
-        "without understanding them. Make sure that both changes work together, and that whatever one side "
-        "added, such as an overload, a call or a branch, also handles what the other side added. Correct "
-        "it if not. If all is right, end your turn without edits."
+        f"without understanding them. {_BOTH_SIDES} If all is right, end your turn without edits."
     )
 
 
@@ -134,8 +142,8 @@ def changes_message(changes: OtherChanges) -> str:
 def moved_message(changes: OtherChanges) -> str:
     """Tell a running agent of changes in files that it knows."""
     return (
-        "Read the files below again before you rely on them, and go on with your task. Others have changed "
-        f"files that you have read, and your copy now has these changes:\n{list_changes(changes)}"
+        "Read the files below again before you rely on them, and finish your task. Others have changed them, "
+        f"and your copy now has both their work and yours. {_BOTH_SIDES}\n{list_changes(changes)}"
     )
 
 

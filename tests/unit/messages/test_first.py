@@ -94,6 +94,11 @@ def test_a_check_that_was_stopped_has_no_duration():
     assert briefed(preflight=stopped)[1].check_seconds == 0
 
 
+def test_a_goal_with_a_short_heading_is_described():
+    _, briefing = briefed(goals=[GOALS[0], "## Typed prompts\n\nGive prompt() overloads. Add a test."])
+    assert briefing.other_goals == ("Typed prompts: Give prompt() overloads",)
+
+
 def test_many_other_goals_are_counted():
     task, briefing = briefed(goals=[f"Translate page {number}" for number in range(30)])
     assert first_message(task, task.work, briefing).endswith("\n- Translate page 10\n- and 19 more")

@@ -49,7 +49,7 @@ from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.example_message import example_message
 from codeconvoy.workers.coding.wording.first_message import first_message, paragraphs, standing_rules
-from codeconvoy.workers.coding.wording.hand_edits import edited_by_hand_message
+from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
 from codeconvoy.workers.coding.wording.undo_notice import OtherChange, OtherChanges
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
@@ -185,6 +185,8 @@ class EditRound:
                 verdict = await self._judge(Ended(Progress(has_ended=True)))
             message = edited_by_hand_message(verdict.message if isinstance(verdict, Objection) else message)
         if isinstance(verdict, Reconciled):
+            # The gate, a reviewer or a merge may still bring back the agent, which has not seen these edits.
+            self._objection = EDITED_BY_HAND
             outcome: Reconciled | Asked = verdict
         else:
             outcome = await self.run.complete(description, self._judge, message, self._follow_workspace)

@@ -1,6 +1,7 @@
 """A draft that its user has handed back costs a turn of its agent only if it has a fault."""
 
 import asyncio
+from types import SimpleNamespace
 
 from msgspec.structs import replace
 
@@ -32,6 +33,18 @@ def test_the_agent_gets_the_fault(tmp_path):
 
     assert agent.do_round(mend) is AnswerKind.LANDED
     assert "by hand" in agent.told and "config.py" in agent.told
+
+
+def test_an_agent_that_is_brought_back_later_learns_of_the_edits(tmp_path):
+    agent = handed_back(tmp_path, "b.py")
+    work = agent.begin(lambda root: 1 / 0)
+    work.tools.redact = str
+    work.tools.writer = SimpleNamespace(record=lambda task, draft: agent.world.record(draft, task.task_id))
+    work._proposed = asyncio.run(work.complete(agent.former))
+    agent.former = asyncio.run(work.collect_draft())
+    agent.task = replace(agent.task, work=replace(agent.task.work, feedback=("Confirm the merge",)))
+    agent.do_round(lambda root: None)
+    assert "Confirm the merge" in agent.told and "by hand" in agent.told
 
 
 def test_a_later_message_still_reaches_the_agent(tmp_path):

@@ -14,6 +14,7 @@ import pygit2
 from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan, pick, plan_apply
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
@@ -291,9 +292,12 @@ async def find_applied_work(fleet: Fleet, job: JobState, directory: Path | None)
 
 
 def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget:
-    """Open the working tree around a directory, if its repository is related to the job's."""
+    """Open the working tree around a directory, if its repository is related to the job's.
+
+    A worktree of `convoy open` has the result already, so it stands for the job's own working tree.
+    """
     remedy = f"Run `convoy apply` in {base.repository}, or in an up-to-date clone of it"
-    if directory is None:
+    if directory is None or Worktree(find_root(directory.absolute())).is_detached():
         if not isinstance(location := locate(base.repository), Local):
             raise BadInput("repository", "it is not on this machine", remedy)
         directory = location.path

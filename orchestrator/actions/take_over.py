@@ -39,6 +39,7 @@ from codeconvoy.workers.redact import find_tokens
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 
 _NAMED = 10
+_NO_SANDBOX = "There is no sandbox: your own hooks and git filters may call a script that agents have changed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +95,8 @@ async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> O
             f"The worktree lacks edits that can't land, in {first_names(paths, _NAMED)}. See: {remedy}",
         )
     command = await asyncio.to_thread(_install_conversation, stored, worktree.path, task.directory)
+    if command:
+        notes += (_NO_SANDBOX,)
     return Opened(task.job_id, task.task_id, worktree.path, command, held_back, notes)
 
 
@@ -207,7 +210,7 @@ def _open(
     notes = [] if is_current else ["The worktree has edits of yours, so it stays as it is"]
     if held_back:
         notes.append(
-            f"Changes of hooks and settings are held back, so that they don't run: "
+            f"Changes of hooks and settings are held back: "
             f"{first_names(held_back, _NAMED)}. See them there: git diff -R {version.files[:12]}"
         )
     return tuple(held_back), tuple(notes)

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -27,6 +28,7 @@ from codeconvoy.orchestrator.views.lookup import (
     find_job_or_task,
     latest_retry,
     latest_task,
+    related_jobs,
 )
 from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -80,6 +82,7 @@ class Steering:
         ):
             if Worktree.of_task(self.settings.data, unfinished.task).exists:
                 await self._hand_back(await self._latest_author(latest, unfinished))
+        await self._note_edits_left(latest)
         continuation = await self._after_end(partial(retry, self.fleet, job.job_id, budget))
         return await add_rules(self.fleet, continuation, rules)
 
@@ -99,6 +102,20 @@ class Steering:
             reason = f"its role {role.name} is no coding agent, so it has no draft"
             raise BadInput("TASK", reason, f"Open its job: convoy open {job.job_id[:SHORT_ID]}")
         return await open_task(self.fleet, await self._stop(author), data, here)
+
+    async def _note_edits_left(self, job: JobState) -> None:
+        """Name the worktrees with edits that a retry of the whole job does not take."""
+        data, remedies = self.settings.data, dict[Worktree, str]()
+        for member in related_jobs(job, await self.fleet.jobs().jobs()):
+            remedies[Worktree.of_job(data, member.job_id)] = "To keep them, commit them to a branch"
+            for task_id, state in member.tasks.items():
+                remedies[Worktree.of_task(data, state.task)] = (
+                    f"Hand them back: convoy retry {task_id[:SHORT_ID]}"
+                )
+        for worktree in filter(remedies.__contains__, Worktree.all_in(data)):
+            with suppress(BadInput):  # a worktree that can't be read is no reason to refuse
+                if await asyncio.to_thread(worktree.edited_files):
+                    self.on_note(f"The job does not get your edits in {worktree.path}. {remedies[worktree]}")
 
     async def _latest_author(self, job: JobState, state: TaskState) -> TaskState:
         return latest_task(await self.fleet.jobs().jobs(), author_of(job, state).task.task_id)[1]

@@ -63,6 +63,13 @@ class Worktree:
     def _saved(self) -> str:
         return f"refs/convoy-worktrees/{self.path.name}"
 
+    def is_detached(self) -> bool:
+        """Return whether `convoy open` has made it, and the user has not switched to a branch there."""
+        if self.path.parent.name != WORKTREES or not self.exists:
+            return False
+        repo = self._repository()
+        return repo.head_is_detached and self._saved in repo.references
+
     def open(self, repository: Path, version: WorktreeVersion) -> tuple[list[str], bool]:
         """Create the worktree, or update it unless the user has worked in it. The draft's edits are staged.
 

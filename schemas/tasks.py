@@ -201,6 +201,12 @@ class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     reason: str
     tasks: tuple[str, ...] = ()
     """The tasks whose changes are reverted, including those of retried jobs; empty: all of the job."""
+    rescues: tuple[str, ...] = ()
+    """The task ids of the job's drafts that a person has landed. They are reverted with all of the job."""
+
+    def covers(self, job_id: str, task_id: str) -> bool:
+        """Return whether the change of this job and task is meant."""
+        return task_id in self.tasks if self.tasks else job_id == self.job_id or task_id in self.rescues
 
 
 class PublishWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PublishWork"):

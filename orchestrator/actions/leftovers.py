@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.findings import count_silenced
 from codeconvoy.schemas.job.campaign.memory import with_memory

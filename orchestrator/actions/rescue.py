@@ -10,7 +10,8 @@ from codeconvoy.orchestrator.actions.publish import publish
 from codeconvoy.orchestrator.actions.resolve import ANSWER_SECONDS
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.drafts import conflicted_paths, protected_edits, read_draft, rescue_id
+from codeconvoy.orchestrator.views.drafts import conflicted_paths, protected_edits, read_draft
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy

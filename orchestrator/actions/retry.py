@@ -15,7 +15,6 @@ from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.lookup import (
     continuing_jobs,
     find_job,
@@ -24,6 +23,7 @@ from codeconvoy.orchestrator.views.lookup import (
     latest_tasks,
     task_in,
 )
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.commands import RetryCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.follow_up import follow_up

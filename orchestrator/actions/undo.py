@@ -1,5 +1,6 @@
 """Takes back a job or a goal: a task for the git worker, which belongs to no job, and a publication."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
 
@@ -10,6 +11,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.job_result import read_goal_changes
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
@@ -19,6 +21,7 @@ from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,11 +55,15 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
     workspace = job.spec.workspace
     paths = tuple(normalise(path, "--file") for path in paths)
     if paths:
-        await _check_changed(fleet, workspace, job, paths, tasks)
+        await fleet.workspaces().snapshot(workspace, (), after=job.change)
+    changes = await fleet.workspaces().changes(workspace)
+    drafts = set() if tasks else {rescue_id(member.task) for member in job.tasks.values()}
+    rescues = tuple(change.task_id for change in changes if change.task_id in drafts)
+    reason = f"undone by {user_name()}"
+    work = RevertWork(job_id=job.job_id, paths=paths, reason=reason, tasks=tasks, rescues=rescues)
+    _check_changed(work, changes)
     log = LogReader(fleet.bus.reader(), fleet.codec, fleet.topics)
     begin = (await log.ends(fleet.topics.proposals))[partition_of(workspace, fleet.topics.partitions)]
-    reason = f"undone by {user_name()}"
-    work = RevertWork(job_id=job.job_id, paths=paths, reason=reason, tasks=tasks)
     task_id, answer = await run_task(fleet, workspace, work, job.change)
     if (refusal := answer.refusal) is not None:
         raise BadInput("TASK" if tasks else "job", f"its changes stay: {refusal.reason}", refusal.remedy)
@@ -93,27 +100,17 @@ async def _landed_tasks(fleet: Fleet, job: JobState, state: TaskState) -> tuple[
     return last, tuple(dict.fromkeys(change.task_id for change in changes.own))
 
 
-async def _check_changed(
-    fleet: Fleet, workspace: str, job: JobState, paths: tuple[str, ...], tasks: tuple[str, ...]
-) -> None:
-    """Check that these tasks, or else the job, have changed these files.
-
-    Raises:
-        BadInput: it has not changed one of them.
-        Unavailable: the projection is too far behind.
-    """
-    workspaces = fleet.workspaces()
-    await workspaces.snapshot(workspace, (), after=job.change)
-    changes = await workspaces.changes(workspace)
-    own = (
-        change for change in changes if (change.task_id in tasks if tasks else change.job_id == job.job_id)
-    )
+def _check_changed(work: RevertWork, changes: Sequence[Change]) -> None:
+    """Refuse a named file that the job or the goal has not changed."""
+    own = (change for change in changes if work.covers(change.job_id, change.task_id))
     changed = {file.path for change in own for file in change.files}
-    for path in paths:
+    for path in work.paths:
         if path not in changed:
             near = get_close_matches(path, changed, 1) or sorted(changed)[:1]
             remedy = f"It has changed {near[0]}, for example" if near else "It has changed no file"
-            raise BadInput("--file", f"the {'goal' if tasks else 'job'} has not changed {path!a}", remedy)
+            raise BadInput(
+                "--file", f"the {'goal' if work.tasks else 'job'} has not changed {path!a}", remedy
+            )
 
 
 async def _proposed(log: LogReader, workspace: str, task_id: str, start: int) -> Proposed:

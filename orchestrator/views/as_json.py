@@ -152,6 +152,7 @@ def task_json(view: TaskView) -> dict[str, Any]:
         "priority": task.priority,
         "round": task.round,
         "status": state.status,
+        "undone": view.undone_status,
         "reason": state.reason,
         "is_stopped": state.is_stopped,
         "escalated_from": state.control.escalated_from,

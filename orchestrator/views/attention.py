@@ -7,8 +7,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.campaign import campaign_of
 from codeconvoy.orchestrator.views.conflicts import OpenConflict, awaits_resolution, conflict_of
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
-from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.left_work import may_have_draft
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus

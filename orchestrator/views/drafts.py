@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration
 from codeconvoy.orchestrator.views.titles import subject_of
-from codeconvoy.schemas import ids
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
@@ -166,7 +166,3 @@ def conflicted_paths(draft: Proposed) -> list[str]:
         for edit in draft.edits
         if has_conflict(edit.content or b"") or (edit.base is None and original_of(edit.path))
     ]
-
-
-def rescue_id(task: Task) -> str:
-    return ids.derived("rescue", task.task_id, task.round)

@@ -3,7 +3,7 @@
 In a job on files, each file is a goal.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import NamedTuple
@@ -117,14 +117,15 @@ def goals_of(view: JobView) -> list[GoalView]:
     for task in view.tasks:
         of_unit.setdefault(task.state.unit, []).append(task)
     goals = (_goal(unit, of_unit.get(unit_id, [])) for unit_id, unit in job.units.items())
-    return [_after_undo(goal, view.undone_tasks) for goal in goals]
+    return [_after_undo(goal) for goal in goals]
 
 
-def _after_undo(goal: GoalView, undone: Mapping[str, str]) -> GoalView:
-    if goal.state.is_open or not undone:
+def _after_undo(goal: GoalView) -> GoalView:
+    if goal.state.is_open:
         return goal
-    statuses = {undone.get(task.state.task.task_id) for task in goal.authors if task.state.changed}
-    if statuses <= {None}:
+    # A task without changes of its own may have had its draft rescued.
+    statuses = {task.undone_status for task in goal.authors if task.state.changed or task.undone_status}
+    if not any(statuses):
         return goal
     if statuses == {UNDONE}:
         return replace(goal, state=GoalState.UNDONE, reason=UNDONE, detail="")

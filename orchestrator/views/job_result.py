@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
-from codeconvoy.orchestrator.views.drafts import DraftDiff, rescue_id
+from codeconvoy.orchestrator.views.drafts import DraftDiff
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.lookup import latest_retry, latest_tasks, related_jobs
-from codeconvoy.orchestrator.views.undone import is_undo, takes_back
+from codeconvoy.orchestrator.views.undone import is_undo, rescue_id, takes_back
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState

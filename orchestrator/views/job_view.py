@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import TaskHistory, Timeline
 from codeconvoy.orchestrator.views.titles import subject_of
-from codeconvoy.orchestrator.views.undone import UNDONE, UndoneFiles, is_undo, undone_files
+from codeconvoy.orchestrator.views.undone import UNDONE, UndoneFiles, is_undo, shown_status, undone_files
 from codeconvoy.orchestrator.views.waiting import (
     NOTHING_OBSERVED,
     Observations,
@@ -32,6 +32,7 @@ from codeconvoy.schemas.job.reverts import files_taken_back
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.results import Overlap, PullRequestLink, Worked
 from codeconvoy.workers.coding.turns.activities import RedisActivities
@@ -50,8 +51,7 @@ class JobView:
 
     @property
     def status(self) -> str:
-        """The status that people are shown. An undo replaces that of a job that has ended."""
-        return self.undone.status if self.undone and self.job.ended else self.job.status
+        return shown_status(self.job, self.undone)
 
     @property
     def undone_tasks(self) -> Mapping[str, str]:
@@ -60,7 +60,7 @@ class JobView:
 
     def task(self, state: TaskState, began: int = 0) -> TaskView:
         history = self.timeline.tasks.get(state.task.task_id) if self.timeline else None
-        return TaskView(self.job, state, self.observed, history or TaskHistory(), began)
+        return TaskView(self.job, state, self.observed, history or TaskHistory(), began, self.undone)
 
     @property
     def tasks(self) -> Iterator[TaskView]:
@@ -269,14 +269,15 @@ async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView
     """Return views for a list of jobs. They show what was undone, but not what agents are doing."""
     by_workspace: dict[str, list[JobState]] = {}
     for job in jobs:
-        if job.spec is not None and job.tally.changes:
+        may_be_rescued = job.status is not JobStatus.SUCCEEDED
+        if job.spec is not None and (job.tally.changes or may_be_rescued):
             by_workspace.setdefault(job.spec.workspace, []).append(job)
     undone: dict[str, UndoneFiles | None] = {}
     for workspace, members in by_workspace.items():
         with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
             changes = await fleet.workspaces().changes(workspace, min(job.since for job in members))
             if any(map(is_undo, changes)):
-                undone |= {job.job_id: undone_files(job.job_id, changes) for job in members}
+                undone |= {job.job_id: undone_files(job, changes) for job in members}
     return [JobView(job, undone=undone.get(job.job_id)) for job in jobs]
 
 

@@ -79,7 +79,7 @@ class WorkspaceReport:
         origins: dict[object, str] = {}
         for job in self.jobs:
             spec = _spec_of(job)
-            for goal in _listed_goals(JobView(job, undone=undone_files(job.job_id, self.changes))):
+            for goal in _listed_goals(JobView(job, undone=undone_files(job, self.changes))):
                 task = goal.authors[0].state.task
                 # A retry does not name the earlier task if that has left no work.
                 subject = (spec.until, spec.goal) if spec.until else (task.role, task.path, task.goal)

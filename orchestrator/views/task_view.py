@@ -7,6 +7,7 @@ from functools import cached_property
 from codeconvoy.orchestrator.views.decisions import votes_on
 from codeconvoy.orchestrator.views.timeline import PhaseSpan, RoundMark, TaskHistory
 from codeconvoy.orchestrator.views.titles import first_line
+from codeconvoy.orchestrator.views.undone import UndoneFiles
 from codeconvoy.orchestrator.views.waiting import (
     NOTHING_OBSERVED,
     Observations,
@@ -34,6 +35,13 @@ class TaskView:
     """Empty unless the job's timeline was read."""
     began: int = 0
     """When its agent started the present round, in milliseconds since the epoch; 0 if that is unknown."""
+    undone: UndoneFiles | None = None
+    """What `convoy undo` has taken back of its job."""
+
+    @property
+    def undone_status(self) -> str:
+        """`undone` or `partly undone` if `convoy undo` has taken back its changes; else empty."""
+        return self.undone.tasks.get(self.state.task.task_id, "") if self.undone else ""
 
     @property
     def activity(self) -> Activity | None:
@@ -71,6 +79,8 @@ class TaskView:
             return self.wait.phase, self.wait.reason
         if state.status.is_open:
             return Phase.WORKING, self.activity.step if self.activity else ""
+        if self.undone_status:
+            return self.undone_status, ""
         if state.status is not TaskStatus.DONE:
             return state.status, state.reason or self.trouble
         match state.result:

@@ -3,7 +3,10 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 UNDONE, PARTLY_UNDONE = "undone", "partly undone"
@@ -26,6 +29,16 @@ class UndoneFiles:
         return PARTLY_UNDONE if self.left else UNDONE
 
 
+def shown_status(job: JobState, undone: UndoneFiles | None) -> str:
+    """Return the status that people are shown. An undo replaces that of a job that has ended."""
+    return undone.status if undone and job.ended else job.status
+
+
+def rescue_id(task: Task) -> str:
+    """Return the task id under which a person lands a task's draft. That change belongs to no job."""
+    return ids.derived("rescue", task.task_id, task.round)
+
+
 def is_undo(change: Change) -> bool:
     """Return whether a user has asked for a revert. A job also reverts the work that its reviewers reject."""
     return bool(change.reverts) and not change.job_id
@@ -38,17 +51,22 @@ def takes_back(undo: Change, earlier: Change) -> bool:
     return earlier.task_id in undo.reverted_tasks if undo.reverted_tasks else earlier.job_id == undo.reverts
 
 
-def undone_files(job_id: str, changes: Sequence[Change]) -> UndoneFiles | None:
+def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None:
     """Return what `convoy undo` has taken back of a job, given the changes since its start."""
     if not (undoes := [change for change in changes if is_undo(change)]):
         return None
-    own = [change for change in changes if change.job_id == job_id and not change.commit]
+    rescued = {rescue_id(state.task): task_id for task_id, state in job.tasks.items()}
+    own = [
+        change
+        for change in changes
+        if (change.job_id == job.job_id or change.task_id in rescued) and not change.commit
+    ]
     undoes = [undo for undo in undoes if any(takes_back(undo, change) for change in own)]
     if not undoes:
         return None
     by_task: dict[str, list[Change]] = {}
     for change in own:
-        by_task.setdefault(change.task_id, []).append(change)
+        by_task.setdefault(rescued.get(change.task_id, change.task_id), []).append(change)
     changed, left, tasks = _changed_paths(own), set[str](), {}
     reverted = [(undo, {file.path for file in undo.files}) for undo in undoes]
     for task_id, landed in by_task.items():

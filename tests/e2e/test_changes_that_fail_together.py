@@ -1,6 +1,6 @@
 """Changes that are green alone and red together: one is mended, one is rescued, and no tip is ever red."""
 
-from codeconvoy.orchestrator.views.drafts import rescue_id
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.processes.fleets import CORE, ProcessFleet, until

@@ -13,6 +13,7 @@ from pygit2.enums import DiffOption
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.decisions import arbitrations_of, votes_on
+from codeconvoy.orchestrator.views.undone import UndoneFiles, shown_status, undone_files
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event, EventType
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -156,6 +157,12 @@ class Causes:
     reviews: Sequence[Event]
     tests: Sequence[Event]
     """The test runs of versions that include the change."""
+    undone: UndoneFiles | None = None
+    """What `convoy undo` has taken back of the job."""
+
+    @property
+    def job_status(self) -> str:
+        return shown_status(self.job, self.undone) if self.job else ""
 
     @property
     def round(self) -> int:
@@ -228,6 +235,7 @@ async def causes_of(
         before=[changes[file.change] for file in reversed(versions) if 0 < file.change < number][:MAX_BEFORE],
         reviews=[event for event in events if event.event_type is EventType.REVIEW_SUBMITTED],
         tests=tests,
+        undone=undone_files(job, list(changes.values())) if job is not None else None,
     )
 
 

@@ -94,8 +94,9 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
         change
         for change in changes
         if not change.commit  # a person's commit is taken in under the id of the job that finds it
-        and (change.task_id in work.tasks if work.tasks else change.job_id == work.job_id)
+        and work.covers(change.job_id, change.task_id)
     ]
+    tasks = tuple(dict.fromkeys(change.task_id for change in own)) if work.rescues else work.tasks
     changed = dict.fromkeys(path for change in own for path, _, _ in change.files)
     paths = [path for path in changed if not work.paths or path in work.paths]
     now = await access.workspaces.snapshot(task.workspace, paths, max(task.after, view.changes))
@@ -118,7 +119,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     whole = Proposed(
         snapshot=now.number,
         terms=task.terms,
-        result=Worked(reverts=work.job_id, reverted_tasks=work.tasks, stayed=tuple(stayed)),
+        result=Worked(reverts=work.job_id, reverted_tasks=tasks, stayed=tuple(stayed)),
         role=GIT_ROLE,
         summary=_summary(work, len(edits), stayed, is_by_user=not task.job_id),
     )

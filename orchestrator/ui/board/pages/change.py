@@ -6,6 +6,7 @@ from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.orchestrator.views.history.changes import diff_of_change
+from codeconvoy.orchestrator.views.job_view import read_job_views
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -28,6 +29,7 @@ async def show(visit: Visit) -> PageView:
         "workspace": workspace,
         "change": change,
         "job": job,
+        "job_status": (await read_job_views(fleet, [job]))[0].status if job else "",
         "state": state,
         "recipient": recipient_of(job, state) if job and state else None,
         "usage": await visit.from_log(("usage", workspace, number), change.offset, read_usage),

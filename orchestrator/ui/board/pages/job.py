@@ -8,12 +8,12 @@ from codeconvoy.orchestrator.ui.board.pages.job_lanes import TimelineLane, lanes
 from codeconvoy.orchestrator.ui.board.pages.result import read_result
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
-from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus

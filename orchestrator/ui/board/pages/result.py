@@ -79,9 +79,7 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     files, notes, extras = loaded or ([], changes.notes, ())
     diff, published = diff_section(visit, "result", files), changes.workspace.published
     undone = {
-        member.job_id: undo
-        for member in changes.jobs
-        if (undo := undone_files(member.job_id, changes.changes))
+        member.job_id: undo for member in changes.jobs if (undo := undone_files(member, changes.changes))
     }
     if job.job_id in undone:  # the page says more about that
         notes = [note for note in notes if note not in (PARTLY_UNDONE, WHOLLY_UNDONE)]

@@ -1,6 +1,6 @@
 """`convoy tasks` and `convoy task show`: tasks and their model calls."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
 from typing import Annotated, Any
@@ -29,7 +29,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines, task_lines, unique_length
 from codeconvoy.orchestrator.views.as_json import task_json
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, turns_of
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of
@@ -80,14 +80,13 @@ def tasks(
         print_json([task_json(task) | {"waiting": task.waiting} for task in listed])
         return
     print_table(
-        ("task", "role", "about", "round", "state", "last trouble"),
-        [_row(task, length, view.undone_tasks) for task in listed],
+        ("task", "role", "about", "round", "state", "last trouble"), [_row(task, length) for task in listed]
     )
     for line in () if view.job.ended else gate_lines(view.job, view.observed.gate, now_ms()):
         stdout().print(f"gate: {line}", soft_wrap=True)
 
 
-def _row(view: TaskView, id_length: int, undone: Mapping[str, str]) -> tuple[str, ...]:
+def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
     state, task = view.state, view.state.task
     why = plain(view.waiting or view.trouble).partition("\n")[0]
     return (
@@ -95,7 +94,7 @@ def _row(view: TaskView, id_length: int, undone: Mapping[str, str]) -> tuple[str
         task.role,
         plain(label_of(state)),
         str(task.round),
-        undone.get(task.task_id, str(state.status)),
+        view.undone_status or str(state.status),
         why,
     )
 
@@ -134,7 +133,8 @@ def show(
 
     async def work(fleet: Fleet) -> tuple[TaskView, Sequence[ModelCall]]:
         job, state = await find_task(fleet.jobs(), task)
-        return TaskView(job, state), await turns_of(fleet.prompts(), state.task.workspace, state.task.task_id)
+        (of_job,) = await read_job_views(fleet, [job])
+        return of_job.task(state), await turns_of(fleet.prompts(), state.task.workspace, state.task.task_id)
 
     view, turns = with_fleet(work)
     if output is Output.JSON:

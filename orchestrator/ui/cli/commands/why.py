@@ -102,7 +102,7 @@ def why_lines(causes: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
     ]
     rows.append(("task", f"{change.task_id}, round {causes.round}{goal}"))
     if causes.job is not None and causes.job.spec is not None:
-        rows.append(("job", f"{change.job_id}  {causes.job.status}: {first_line(goal_of(causes.job.spec))}"))
+        rows.append(("job", f"{change.job_id}  {causes.job_status}: {first_line(goal_of(causes.job.spec))}"))
     if proposed is not None and proposed.reads:
         rows.append(("had read", ", ".join(proposed.reads)))
     if usage is not None:

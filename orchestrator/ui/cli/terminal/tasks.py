@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
 from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.undone import shown_status
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import TaskSpec
 
@@ -37,10 +38,10 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     yield f"for     {task.role} {task.path}"
     if state.control.escalated_from:
         yield f"after   {state.control.escalated_from}, which has failed at it"
-    yield f"status  {state.status}" + (f": {reason}" if reason else "")
+    yield f"status  {view.undone_status or state.status}" + (f": {reason}" if reason else "")
     if state.needs:
         yield f"needs   {', '.join(view.needs)}"
-    yield f"job     {task.job_id}  {job.status}"
+    yield f"job     {task.job_id}  {shown_status(job, view.undone)}"
     if answer := view.answer:
         yield f"answer  {answer}"
     for message in task.messages:

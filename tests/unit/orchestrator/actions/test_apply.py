@@ -6,11 +6,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 import typer
 
+from codeconvoy.orchestrator.actions import rescue
 from codeconvoy.orchestrator.actions.apply import (
     Applied,
     ApplyOutcome,
@@ -19,20 +21,30 @@ from codeconvoy.orchestrator.actions.apply import (
     prepare_apply,
 )
 from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.actions.take_over import open_job
 from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.ui.cli.commands import result
+from codeconvoy.orchestrator.ui.cli.commands.why import why_lines
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.goals import goals_of
+from codeconvoy.orchestrator.views.history.history import causes_of
 from codeconvoy.orchestrator.views.job_report import report_of
 from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_changes
 from codeconvoy.orchestrator.views.job_view import read_job_views
 from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.orchestrator.views.undone import undone_files
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
+from codeconvoy.schemas.proposals import Edit, Proposed
+from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
@@ -292,12 +304,12 @@ def test_a_job_counts_as_undone_only_if_none_of_its_files_is_left(jobs):
     def changes():
         return jobs.wait(read_job_changes(jobs.fleet, job)).changes
 
-    assert undone_files(job.job_id, changes()) is None
+    assert undone_files(job, changes()) is None
     jobs.wait(undo(jobs.fleet, job, ()))
     own, revert = changes()
-    assert undone_files(job.job_id, [own, revert]).status == "undone"
+    assert undone_files(job, [own, revert]).status == "undone"
     further = msgspec.structs.replace(own, files=(own.files[0]._replace(path="b.txt"),))
-    partly = undone_files(job.job_id, [own, further, revert])
+    partly = undone_files(job, [own, further, revert])
     assert (partly.status, partly.paths, partly.left) == ("partly undone", ["a.txt"], ["b.txt"])
 
 
@@ -436,6 +448,39 @@ def test_a_goal_is_dropped_with_its_follow_up_and_only_as_a_whole(jobs):
     assert texts_of(jobs.repo, job.published.branch) == {**FILES, "c.txt": "3\n"}
 
 
+def test_a_whole_job_is_undone_with_its_rescued_draft(jobs, monkeypatch):
+    job = goals(jobs, ("a.txt", "1\n"), ("c.txt", "three\n"), ("src/b.txt", "two\n"))
+    failed = msgspec.structs.replace(task_of(job, "src/b.txt"), status=TaskStatus.FAILED)
+    edit = Edit(path="d.txt", base=None, result=Entry(blob=blob_id(b"4\n")), content=b"4\n")
+
+    async def read_draft(fleet, state):
+        return Proposed(snapshot=job.change, terms=failed.task.terms, edits=(edit,), result=Worked()), ()
+
+    def status():
+        return jobs.wait(read_job_views(jobs.fleet, [job]))[0].status
+
+    monkeypatch.setattr(rescue, "read_draft", read_draft)
+    jobs.wait(rescue.rescue(jobs.fleet, failed))
+    jobs.wait(undo(jobs.fleet, job, ("a.txt", "c.txt")))
+    assert status() == "partly undone" and "d.txt" in texts_of(jobs.repo, job.published.branch)
+    jobs.wait(undo(jobs.fleet, job, ()))
+    assert status() == "undone" and texts_of(jobs.repo, job.published.branch) == FILES
+
+
+def test_in_an_opened_worktree_the_users_own_branch_is_meant(jobs, tmp_path):
+    run(jobs, "b.txt", "2\n")
+    job, notes = run(jobs, "c.txt", "3\n"), []
+    steering = Steering(jobs.fleet, SimpleNamespace(data=tmp_path / "data"), notes.append)
+    worktree = jobs.wait(open_job(jobs.fleet, job, steering.settings.data, jobs.repo)).path
+    assert diff(jobs, job, worktree).other_jobs
+    assert applied(jobs, job, worktree).branch == "main" and "c.txt" in texts_of(jobs.repo, "main")
+    (worktree / "c.txt").write_text("mine\n")
+    jobs.wait(steering._note_edits_left(job))
+    assert len(notes) == 1 and str(worktree) in notes[0]
+    git(worktree, "switch", "-c", "mine")
+    assert applied(jobs, job, worktree).branch == "mine"
+
+
 def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
     job = goals(jobs, ("a.txt", "1\n"), ("c.txt", "3\n"))
 
@@ -457,6 +502,10 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
     ]
     jobs.wait(undo(jobs.fleet, job, ()))
     assert shown() == ("undone", ["undone", "undone"], ())
+    task = jobs.wait(read_job_views(jobs.fleet, [job]))[0].task(task_of(job, "a.txt"))
+    assert {"status  undone", f"job     {job.job_id}  undone"} <= set(task_lines(task, ()))
+    causes = jobs.wait(causes_of(jobs.fleet, reader_of(jobs.fleet), "w", "c.txt", 1, job.change))
+    assert any(f"{job.job_id}  undone" in line for line in why_lines(causes))
 
 
 @pytest.mark.parametrize(

@@ -162,7 +162,7 @@ class PendingApply:
         if plan.is_applied:
             summary = f"Job {short} was applied to {self.branch} before"
             return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
-        what = f"the undoing of job {short}" if self._only_undoes else f"job {short}"
+        what = self._undoing if self._only_undoes else f"job {short}"
         if plan.must_pick:
             return self._pick(plan.own, what)
         if self.squash:
@@ -200,11 +200,15 @@ class PendingApply:
         if len(self.plan.undoes) == len(self.plan.new):
             return self.apply()
         self.target.check_idle()
-        return self._pick(self.plan.undoes, f"the undoing of job {self._short}")
+        return self._pick(self.plan.undoes, self._undoing)
 
     @property
     def _short(self) -> str:
         return self.changes.latest.job_id[:SHORT_ID]
+
+    @property
+    def _undoing(self) -> str:
+        return f"the undoing of {'' if self.is_undone else 'a part of '}job {self._short}"
 
     @property
     def _only_undoes(self) -> bool:
@@ -277,7 +281,8 @@ async def prepare_apply(
         if (commit := result_commit(changes, source).commit) not in target.repo:
             target.fetch(source.repo.path, commit)
         plan, notes = _plan(changes, target.repo, target.head, source, squash=squash)
-        return PendingApply(changes, target, plan, diff.is_undone, (*changes.notes, *notes), squash)
+        lacking = () if diff.is_undone else changes.notes
+        return PendingApply(changes, target, plan, diff.is_undone, (*lacking, *notes), squash)
 
     return await asyncio.to_thread(prepare)
 

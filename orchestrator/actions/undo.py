@@ -10,8 +10,9 @@ from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.job_result import read_goal_changes
-from codeconvoy.orchestrator.views.undone import rescue_id
+from codeconvoy.orchestrator.views.job_result import read_goal_changes, read_job_changes
+from codeconvoy.orchestrator.views.job_view import read_job_views
+from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
@@ -65,15 +66,16 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
     log = LogReader(fleet.bus.reader(), fleet.codec, fleet.topics)
     begin = (await log.ends(fleet.topics.proposals))[partition_of(workspace, fleet.topics.partitions)]
     task_id, answer = await run_task(fleet, workspace, work, job.change)
+    subject = "TASK" if tasks else "job"
     if (refusal := answer.refusal) is not None:
-        raise BadInput("TASK" if tasks else "job", f"its changes stay: {refusal.reason}", refusal.remedy)
+        raise BadInput(subject, f"its changes stay: {refusal.reason}", refusal.remedy)
     if output := last_lines(answer.check_output, MAX_QUOTE_CHARS):
         reason = f"its changes stay, because the check fails without them:\n{output}"
         raise BadInput(
-            "job", reason, "Undo the work that needs them first, or use `git revert` on the branch"
+            subject, reason, "Undo the work that needs them first, or use `git revert` on the branch"
         )
     if answer.kind is not AnswerKind.LANDED:
-        raise BadInput("job", f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
+        raise BadInput(subject, f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
     proposed = await _proposed(log, workspace, task_id, begin)
     if not proposed.edits and isinstance(proposed.result, Worked) and proposed.result.stayed:
         raise BadInput("job", proposed.summary, "Undo the later jobs first, or edit the files")
@@ -83,7 +85,17 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         published = await publish(fleet, workspace, answer.change, job.spec.pull_request, skips_ref=True)
     if job.ended and job.spec.check and not job.has_gate:
         published += "; the rest is unchecked, since the job has no gate"
-    return Undone(answer.change, proposed.summary, published, job)
+    summary = proposed.summary
+    for other in () if tasks or paths else await _relatives_with_changes(fleet, job):
+        summary += f"; job {other} of the same work keeps its changes: convoy undo {other}"
+    return Undone(answer.change, summary, published, job)
+
+
+async def _relatives_with_changes(fleet: Fleet, job: JobState) -> list[str]:
+    """Return the short ids of the other jobs that `diff` and `apply` count as one with this job."""
+    views = await read_job_views(fleet, (await read_job_changes(fleet, job)).jobs)
+    kept = (view.job for view in views if view.job.tally.changes and view.status != UNDONE)
+    return [other.job_id[:SHORT_ID] for other in kept if other.job_id != job.job_id]
 
 
 async def _landed_tasks(fleet: Fleet, job: JobState, state: TaskState) -> tuple[JobState, tuple[str, ...]]:

@@ -448,6 +448,16 @@ def test_a_goal_is_dropped_with_its_follow_up_and_only_as_a_whole(jobs):
     assert texts_of(jobs.repo, job.published.branch) == {**FILES, "c.txt": "3\n"}
 
 
+def test_an_undo_names_the_job_that_was_applied_with_it_and_stays(jobs):
+    job = goals(jobs, ("a.txt", "1\n"))
+    continued = Retry(
+        tasks=(RetriedTask(index=0, continues=(task_of(job, "a.txt").task.task_id,)),), follow_up="f"
+    )
+    later = run(jobs, "more.txt", "4\n", workspace="w", retry=continued)
+    assert f"convoy undo {job.job_id[:8]}" in jobs.wait(undo(jobs.fleet, later, ())).summary
+    assert "convoy undo" not in jobs.wait(undo(jobs.fleet, job, ())).summary
+
+
 def test_a_whole_job_is_undone_with_its_rescued_draft(jobs, monkeypatch):
     job = goals(jobs, ("a.txt", "1\n"), ("c.txt", "three\n"), ("src/b.txt", "two\n"))
     failed = msgspec.structs.replace(task_of(job, "src/b.txt"), status=TaskStatus.FAILED)

@@ -20,7 +20,6 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.result_commit import result_commit
 from codeconvoy.orchestrator.views.titles import first_line, job_title
-from codeconvoy.orchestrator.views.undone import is_undo
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, first_names, last_lines
 from codeconvoy.schemas.gate_records import CheckOutcome
@@ -31,6 +30,7 @@ from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import Local, Source, locate, ref_tip
+from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 if TYPE_CHECKING:
     from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome

@@ -9,13 +9,13 @@ import pygit2
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges
 from codeconvoy.orchestrator.views.titles import short_goal
-from codeconvoy.orchestrator.views.undone import is_undo, takes_back
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import is_merged, touched_paths
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
 _SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
 """Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.drafts import DraftDiff
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.lookup import latest_retry, latest_tasks, related_jobs
-from codeconvoy.orchestrator.views.undone import is_undo, rescue_id, takes_back
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
@@ -23,6 +23,7 @@ from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
+from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
 from codeconvoy.workers.tasks.git.revert import Version, own_steps, reverted
 
 PARTLY_UNDONE = "A part of the job was undone"
@@ -198,11 +199,15 @@ async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = 
     versions = (
         await _read_versions(fleet, job_changes.workspace, paths, numbers) if job_changes.workspace else {}
     )
-    kept = _kept_changes(job_changes, paths) if job_changes.goal else dict.fromkeys(paths, numbers)
-    sides = await asyncio.to_thread(lambda: {path: _sides(versions[path], kept[path]) for path in paths})
+    undone = undone_by_path(job_changes.changes) if job_changes.goal else {}  # a job's undoes are its own
+    sides = await asyncio.to_thread(
+        lambda: {path: _sides(versions[path], numbers, undone.get(path, set())) for path in paths}
+    )
     changed = {path: file for path, file in sides.items() if file.before.entry != file.after.entry}
     if job_changes.goal:
-        was_undone = any(change.number not in kept[file.path] for change in own for file in change.files)
+        was_undone = any(
+            change.number in undone.get(file.path, ()) for change in own for file in change.files
+        )
         notes = [f"{'A part of the' if changed else 'The'} goal was undone"] * was_undone
     else:
         was_undone = not numbers.isdisjoint(job_changes.undoes)
@@ -211,17 +216,6 @@ async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = 
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)
     return JobDiff(job_changes.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
-
-
-def _kept_changes(job_changes: JobChanges, paths: Sequence[str]) -> dict[str, set[int]]:
-    """Return the changes of each file that `convoy undo` has not taken back."""
-    undoes = [(undo, {file.path for file in undo.files}) for undo in job_changes.changes if is_undo(undo)]
-    kept: dict[str, set[int]] = {path: set() for path in paths}
-    for change in job_changes.own:
-        for file in change.files:
-            if not any(file.path in undone and takes_back(undo, change) for undo, undone in undoes):
-                kept[file.path].add(change.number)
-    return kept
 
 
 async def writer_of(
@@ -266,10 +260,12 @@ async def _read_versions(
     return by_path
 
 
-def _sides(versions: Sequence[SeenFile], own: set[int]) -> _FileSides:
-    """Return a file without a job's changes, and with them."""
+def _sides(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> _FileSides:
+    """Return a file without a job's changes, and with those of them that are not undone."""
+    kept = own - undone
+    versions = versions[: 1 + max((i for i, file in enumerate(versions) if file.change in kept), default=0)]
     first, last = (Version(file.entry, file.content) for file in (versions[0], versions[-1]))
-    without = reverted(last, own_steps(versions, own))
+    without = reverted(last, own_steps(versions, own, undone))
     return _FileSides(first, last, is_mixed=True) if without is None else _FileSides(without, last)
 
 

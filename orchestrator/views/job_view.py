@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import TaskHistory, Timeline
 from codeconvoy.orchestrator.views.titles import subject_of
-from codeconvoy.orchestrator.views.undone import UNDONE, UndoneFiles, is_undo, shown_status, undone_files
+from codeconvoy.orchestrator.views.undone import UNDONE, UndoneFiles, shown_status, undone_files
 from codeconvoy.orchestrator.views.waiting import (
     NOTHING_OBSERVED,
     Observations,
@@ -36,6 +36,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.results import Overlap, PullRequestLink, Worked
 from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
 UNDONE, PARTLY_UNDONE = "undone", "partly undone"
 
@@ -37,18 +38,6 @@ def shown_status(job: JobState, undone: UndoneFiles | None) -> str:
 def rescue_id(task: Task) -> str:
     """Return the task id under which a person lands a task's draft. That change belongs to no job."""
     return ids.derived("rescue", task.task_id, task.round)
-
-
-def is_undo(change: Change) -> bool:
-    """Return whether a user has asked for a revert. A job also reverts the work that its reviewers reject."""
-    return bool(change.reverts) and not change.job_id
-
-
-def takes_back(undo: Change, earlier: Change) -> bool:
-    """Return whether a change of `convoy undo` is aimed at an earlier change."""
-    if not is_undo(undo) or earlier.commit or earlier.number > undo.number:
-        return False
-    return earlier.task_id in undo.reverted_tasks if undo.reverted_tasks else earlier.job_id == undo.reverts
 
 
 def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None:

@@ -4,7 +4,7 @@ If later edits of others can't be separated from the job's, the file is left as 
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -23,6 +23,7 @@ from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.undoes import undone_by_path
 from codeconvoy.workers.tasks.git.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
@@ -102,11 +103,12 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     now = await access.workspaces.snapshot(task.workspace, paths, max(task.after, view.changes))
     edits: list[Edit] = []
     stayed: list[str] = []
+    undone = undone_by_path(changes)
     for path in paths:
         versions = await access.workspaces.versions(task.workspace, path)
         known = await read_contents(access.workspaces, task.workspace, versions, view.base, access.cache)
         file = now.files[path]
-        steps = own_steps(known, {change.number for change in own})
+        steps = own_steps(known, {change.number for change in own}, undone.get(path, ()))
         current = next(version for version in reversed(known) if version.entry == file.entry)
         without = await asyncio.to_thread(reverted, Version(file.entry, current.content), steps)
         if without is None:
@@ -140,25 +142,25 @@ async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:
         )
 
 
-def own_steps(versions: Sequence[SeenFile], own: set[int]) -> list[OwnChange]:
+def own_steps(versions: Sequence[SeenFile], own: set[int], undone: Collection[int] = ()) -> list[OwnChange]:
     """Return the steps in which these changes edit a file. Consecutive changes are one step.
 
     A step is dropped if others have reverted it. If somebody makes the same edit again later, that is their
-    own work.
+    own work. The `undone` changes are neither steps nor reverts.
     """
     steps: list[OwnChange] = []
     before = Version(None)
     was_own = False
     for version in versions:
         after = Version(version.entry, version.content)
-        is_own = version.change in own
+        is_own = version.change in own and version.change not in undone
         if is_own and was_own:
             steps[-1] = OwnChange(steps[-1].before, after)
         elif is_own:
             steps.append(OwnChange(before, after))
-        else:
-            undone = (i for i, step in enumerate(steps) if step.before.entry == after.entry)
-            del steps[next(undone, len(steps)) :]
+        elif version.change not in undone:
+            restored = (i for i, step in enumerate(steps) if step.before.entry == after.entry)
+            del steps[next(restored, len(steps)) :]
         before, was_own = after, is_own
     return steps
 

@@ -458,6 +458,18 @@ def test_an_undo_names_the_job_that_was_applied_with_it_and_stays(jobs):
     assert "convoy undo" not in jobs.wait(undo(jobs.fleet, job, ())).summary
 
 
+@pytest.mark.parametrize(("text", "is_follow_up"), [("9\n", True), ("one\n", True), ("one\n", False)])
+def test_a_goal_is_undone_after_a_later_edit_of_it_was(jobs, text, is_follow_up):
+    job = goals(jobs, ("a.txt", "1\n"))
+    state = task_of(job, "a.txt")
+    continued = Retry(tasks=(RetriedTask(index=0, continues=(state.task.task_id,)),), follow_up="f")
+    later = run(jobs, "a.txt", text, workspace="w", retry=continued if is_follow_up else Retry())
+    jobs.wait(undo(jobs.fleet, later, ()))
+    assert b"-one\n+1\n" in diff(jobs, state.task.task_id).patch
+    jobs.wait(undo(jobs.fleet, job, (), state))
+    assert texts_of(jobs.repo, job.published.branch) == FILES
+
+
 def test_a_whole_job_is_undone_with_its_rescued_draft(jobs, monkeypatch):
     job = goals(jobs, ("a.txt", "1\n"), ("c.txt", "three\n"), ("src/b.txt", "two\n"))
     failed = msgspec.structs.replace(task_of(job, "src/b.txt"), status=TaskStatus.FAILED)

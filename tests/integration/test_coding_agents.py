@@ -43,6 +43,12 @@ provider = "agent"
 prompt = ""
 options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'], stuck_seconds = 3 }
 
+[roles.prompted]
+kind = "edit"
+provider = "agent"
+prompt = "Be brief."
+options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'] }
+
 [roles.afresh]
 kind = "edit"
 provider = "agent"
@@ -62,7 +68,7 @@ options.preset = "codex"
 options.argv = ['sh', '-c', 'cat >> told.txt; echo "{\"thread_id\": \"s\"}"; sleep 1000']
 options.stuck_seconds = 2
 """
-"""Shell scripts. `sed` runs the lines of its task that begin with RUN. `afresh` does the same.
+"""Shell scripts. `sed` runs the lines of its task that begin with RUN. `prompted` and `afresh` do the same.
 The others only write down their messages: one while it runs, the other each time that it is resumed."""
 REAL = """
 [roles.claude-code]
@@ -98,7 +104,7 @@ def shared(
         roles = ROLES + REAL.format(agents=agents, url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
         with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
-            started.launch_shared(*CORE, "sed", "afresh", *SILENT)
+            started.launch_shared(*CORE, "sed", "prompted", "afresh", *SILENT)
             started.start(*REAL_ROLES)
             started["shared"].wait_ready()
             yield started, server
@@ -366,7 +372,7 @@ def test_an_answer_is_shown_and_stored_whole(place):
     fleet, answer = place.fleet, "\n".join(("ANSWER: a race", *map(str, range(1, 5_001))))
     says = "echo 'ANSWER: a race'; seq 5000"
     job_id = fleet.submit(place.job(sed(says), sed(f"touch fixed; {says}")))
-    assert fleet.convoy("watch", job_id).good().out.count(answer) == 2
+    assert fleet.convoy("watch", job_id).good().out.count(answer.replace("ANSWER", "", 1)) == 2
     answers = fleet.convoy("watch", job_id, "-o", "json").json()["answers"]
     assert [one["answer"] for one in answers] == [answer] * 2
     assert answer in fleet.convoy("task", "show", answers[0]["task_id"]).out
@@ -546,6 +552,48 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     assert {asked.api for asked in told} == {"messages", "responses"}
 
 
+GREET = b"def greet(name, title=None):\n    return name\n"
+CONFIRM = "Read `greet` in greet.py again"
+
+
+def overtake(place: Place, **fields: object) -> tuple[str, Held]:
+    """Let Claude Code add a parameter, and land another one just before it ends. Hold its confirmation."""
+    repository(place.directory / "repo", FILES | {"greet.py": GREET})
+    add = "sed -i 's/):$/, {}=False):/' greet.py".format
+    ending, confirming = Held(results), Held(lambda asked: True)
+
+    def model(asked: Asked) -> Said:
+        if CONFIRM not in prompts_in(asked):
+            return ending(asked)
+        confirming(asked)
+        return perform(asked, f"{prompts_in(asked)}\nRUN head -1 greet.py > read.txt\nSAY It fits.")
+
+    place.server.model = model
+    task = {"role": "claude-code", "goal": f"RUN {add('loud')}\nSAY COMMIT: Greet loudly"}
+    job_id = place.fleet.submit(place.job(task, check="true", **fields))
+    until(lambda: bool(ending.held), "it has edited the function")
+    place.run(sed(add("formal")), check="true")
+    ending.release.set()
+    until(lambda: bool(confirming.held), "it is asked to confirm the merge")
+    return job_id, confirming
+
+
+def test_the_later_author_confirms_a_merge_of_its_function_without_losing_a_round(place: Place) -> None:
+    job_id, confirming = overtake(place, max_rounds=1)
+    confirming.release.set()
+    job = place.fleet.ended(job_id)
+    assert job.status == "succeeded", job.reason
+    tree = place.files(job.published.branch)
+    assert tree["read.txt"] == b"def greet(name, title=None, formal=False, loud=False):\n"
+    assert tree["greet.py"].startswith(tree["read.txt"])
+    assert prompts_in(place.server.asked[-1]).count(CONFIRM) == 1
+    assert (
+        git(place.directory / "repo", "log", "-1", "--format=%s", job.published.branch).strip()
+        == "Greet loudly"
+    )
+    assert not re.search(r"(?m)^(undone|restored) ", place.fleet.convoy("watch", job_id).good().out)
+
+
 def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(place: Place) -> None:
     command = b"Arguments: <$ARGUMENTS>\nRUN touch broken\n"
     repository(place.directory / "repo", FILES | {".claude/commands/break.md": command})
@@ -565,7 +613,8 @@ def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(plac
     assert RULES[-1] not in prompts_in(claude) + prompts_in(codex)
     assert "Arguments: <it>" in prompts_in(claude)
     assert "check takes a few seconds" in claude.system and "- Break it too" in claude.system
-    assert "check takes a few seconds" in prompts_in(codex) and "- /break it" in str(codex.body)
+    assert "check takes a few seconds" in prompts_in(codex)
+    assert f"{OTHER_GOALS}\\n- Break it" in str(codex.body)
 
 
 def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place: Place) -> None:
@@ -578,9 +627,11 @@ def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place
         return any(activity(place.fleet, task.task_id).step for task in tasks)
 
     until(has_begun, "the first job's agent runs")
-    told = place.run(sed("cp ~/told told"))["told"].decode()
+    tree = place.run(sed("cp ~/told told; cp ~/convoy-other-tasks.txt others", role="prompted"))
+    told = tree["told"].decode()
     place.fleet.convoy("cancel", job_id).good()
-    assert f"{OTHER_GOALS}\n- Wait for ever\n" in told and RULES[-1] in told
+    assert tree["others"].decode() == f"{OTHER_GOALS}\n- Wait for ever" and "Wait for ever" not in told
+    assert told.startswith("Be brief.\n\nRUN ") and RULES[-1] in told
 
 
 def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: Place) -> None:

@@ -98,8 +98,9 @@ class Steering:
         if state is None:
             return await open_job(self.fleet, job, data, here)
         author = await self._latest_author(job, state)
-        if (role := self.fleet.roles.get(author.task.role)) is not None and role.provider != CODING_AGENT:
-            reason = f"its role {role.name} is no coding agent, so it has no draft"
+        role = self.fleet.roles.get(author.task.role)
+        if role is not None and (role.provider != CODING_AGENT or role.options.get("start_over") == "true"):
+            reason = f"its role {role.name} continues no draft, so your edits could not be handed back"
             raise BadInput("TASK", reason, f"Open its job: convoy open {job.job_id[:SHORT_ID]}")
         return await open_task(self.fleet, await self._stop(author), data, here)
 

@@ -56,7 +56,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     standing_rules,
 )
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
-from codeconvoy.workers.coding.wording.undo_notice import OtherChange, OtherChanges
+from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work

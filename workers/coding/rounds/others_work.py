@@ -20,9 +20,9 @@ from codeconvoy.workers.coding.wording.messages import (
     markers_note,
     refusal_message,
 )
+from codeconvoy.workers.coding.wording.other_changes import OtherChanges
 from codeconvoy.workers.coding.wording.undo_notice import (
     BY_HOOK,
-    OtherChanges,
     notice_message,
     undone_changes,
 )

@@ -1,25 +1,19 @@
-"""Shows a coding agent the changes of others, each once: its title, and the lines that meet the agent's."""
+"""Shows a coding agent the lines of others' changes that its edits would undo."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import accumulate
-from typing import NamedTuple
 
 import pygit2
 
-from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges, list_changes
 from codeconvoy.workers.merge.file_history import FileVersion, split_lines
 from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.merge.restoration import MARKED, Undoing
 
-MAX_CHANGES = 50
-MAX_FILES_OF_CHANGE = 10
 MAX_WHOLE_DIFF_CHARS = 1_000
 """Of a longer diff, only the hunks are shown that the agent's edits would undo."""
 MAX_DIFF_CHARS = 20_000
 """The room for diffs in one notice. Further changes are only named: their work is in the files."""
-MAX_NOTICE_CHARS = 50_000
-"""Some programs take their message as one argument, which Linux limits to 128 kB."""
 _MAX_DIFFED_BYTES = 1_000_000
 _RESTORED = (
     "Read the files below again, and keep both your work and that of others in them. Your versions lacked "
@@ -29,43 +23,9 @@ _RESTORED = (
 BY_HOOK = "The project's pre-commit hook has edited your files. The following notice is about its edits."
 
 
-class OtherChange(NamedTuple):
-    """A change that has landed while an agent worked."""
-
-    title: str
-    paths: Sequence[str] = ()
-    """Files that are only named."""
-    diffs: Sequence[str] = ()
-    """What it has done to each file in which it meets the agent's edits."""
-
-
-OtherChanges = Mapping[int, OtherChange]
-"""By the number of the change."""
-
-
 def notice_message(changes: OtherChanges) -> str:
     """Explain why the work of others is back in an agent's files; empty if there is none."""
     return f"{_RESTORED}\n\n{list_changes(changes)}" if changes else ""
-
-
-def list_changes(changes: OtherChanges) -> str:
-    """List the changes with diffs, and then the latest of the others."""
-    ordered = [changes[number] for number in sorted(changes)]
-    named = [change for change in ordered if not change.diffs]
-    entries = [
-        entry
-        for change in (*(change for change in ordered if change.diffs), *named[-MAX_CHANGES:])
-        for entry in (_heading(change), *change.diffs)
-    ]
-    shown = sum(length <= MAX_NOTICE_CHARS for length in accumulate(map(len, entries)))
-    hidden = len(entries) - shown + len(named[:-MAX_CHANGES])
-    more = [f"… and {hidden} more: see `git diff HEAD` and `git log`"] if hidden else []
-    return "\n".join((*entries[:shown], *more)).rstrip()
-
-
-def _heading(change: OtherChange) -> str:
-    paths = f" ({first_names(change.paths, MAX_FILES_OF_CHANGE)})" if change.paths else ""
-    return f"- {change.title}{paths}"
 
 
 def undone_changes(

@@ -1,0 +1,46 @@
+"""Lists the changes of others for a coding agent, each once."""
+
+from collections.abc import Mapping, Sequence
+from itertools import accumulate
+from typing import NamedTuple
+
+from codeconvoy.schemas.excerpts import first_names
+
+MAX_CHANGES = 50
+MAX_FILES_OF_CHANGE = 10
+MAX_NOTICE_CHARS = 50_000
+"""Some programs take their message as one argument, which Linux limits to 128 kB."""
+
+
+class OtherChange(NamedTuple):
+    """A change that has landed while an agent worked."""
+
+    title: str
+    paths: Sequence[str] = ()
+    """Files that are only named."""
+    diffs: Sequence[str] = ()
+    """What it has done to each file in which it meets the agent's edits."""
+
+
+OtherChanges = Mapping[int, OtherChange]
+"""By the number of the change."""
+
+
+def list_changes(changes: OtherChanges) -> str:
+    """List the changes with diffs, and then the latest of the others."""
+    ordered = [changes[number] for number in sorted(changes)]
+    named = [change for change in ordered if not change.diffs]
+    entries = [
+        entry
+        for change in (*(change for change in ordered if change.diffs), *named[-MAX_CHANGES:])
+        for entry in (_heading(change), *change.diffs)
+    ]
+    shown = sum(length <= MAX_NOTICE_CHARS for length in accumulate(map(len, entries)))
+    hidden = len(entries) - shown + len(named[:-MAX_CHANGES])
+    more = [f"… and {hidden} more: see `git diff HEAD` and `git log`"] if hidden else []
+    return "\n".join((*entries[:shown], *more)).rstrip()
+
+
+def _heading(change: OtherChange) -> str:
+    paths = f" ({first_names(change.paths, MAX_FILES_OF_CHANGE)})" if change.paths else ""
+    return f"- {change.title}{paths}"

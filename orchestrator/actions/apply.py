@@ -14,12 +14,12 @@ import pygit2
 from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan, pick, plan_apply
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.result_commit import result_commit
 from codeconvoy.orchestrator.views.titles import first_line, job_title
-from codeconvoy.orchestrator.views.undone import is_undo
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, first_names, last_lines
 from codeconvoy.schemas.gate_records import CheckOutcome
@@ -30,6 +30,7 @@ from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import Local, Source, locate, ref_tip
+from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 if TYPE_CHECKING:
     from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
@@ -161,7 +162,7 @@ class PendingApply:
         if plan.is_applied:
             summary = f"Job {short} was applied to {self.branch} before"
             return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
-        what = f"the undoing of job {short}" if self._only_undoes else f"job {short}"
+        what = self._undoing if self._only_undoes else f"job {short}"
         if plan.must_pick:
             return self._pick(plan.own, what)
         if self.squash:
@@ -199,11 +200,15 @@ class PendingApply:
         if len(self.plan.undoes) == len(self.plan.new):
             return self.apply()
         self.target.check_idle()
-        return self._pick(self.plan.undoes, f"the undoing of job {self._short}")
+        return self._pick(self.plan.undoes, self._undoing)
 
     @property
     def _short(self) -> str:
         return self.changes.latest.job_id[:SHORT_ID]
+
+    @property
+    def _undoing(self) -> str:
+        return f"the undoing of {'' if self.is_undone else 'a part of '}job {self._short}"
 
     @property
     def _only_undoes(self) -> bool:
@@ -276,7 +281,8 @@ async def prepare_apply(
         if (commit := result_commit(changes, source).commit) not in target.repo:
             target.fetch(source.repo.path, commit)
         plan, notes = _plan(changes, target.repo, target.head, source, squash=squash)
-        return PendingApply(changes, target, plan, diff.is_undone, (*changes.notes, *notes), squash)
+        lacking = () if diff.is_undone else changes.notes
+        return PendingApply(changes, target, plan, diff.is_undone, (*lacking, *notes), squash)
 
     return await asyncio.to_thread(prepare)
 
@@ -291,9 +297,12 @@ async def find_applied_work(fleet: Fleet, job: JobState, directory: Path | None)
 
 
 def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget:
-    """Open the working tree around a directory, if its repository is related to the job's."""
+    """Open the working tree around a directory, if its repository is related to the job's.
+
+    A worktree of `convoy open` has the result already, so it stands for the job's own working tree.
+    """
     remedy = f"Run `convoy apply` in {base.repository}, or in an up-to-date clone of it"
-    if directory is None:
+    if directory is None or Worktree(find_root(directory.absolute())).is_detached():
         if not isinstance(location := locate(base.repository), Local):
             raise BadInput("repository", "it is not on this machine", remedy)
         directory = location.path

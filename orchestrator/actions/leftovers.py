@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.findings import count_silenced
 from codeconvoy.schemas.job.campaign.memory import with_memory
@@ -110,7 +110,8 @@ class Leftovers:
             path for path in (task.path, *task.also) if path in state.changed and path not in taken_back
         )
         has_work = bool(changed) or task.role not in self.without_drafts
-        feedback = unit.reason if taken_back else "".join(task.feedback[-1:] if has_work else ())
+        has_fault = has_work and not task.is_confirmation
+        feedback = unit.reason if taken_back else "".join(task.feedback[-1:] if has_fault else ())
         progress = RetriedTask(
             index=0,
             continues=(task.task_id, *task.continues) if has_work else (),

@@ -48,9 +48,15 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.example_message import example_message
-from codeconvoy.workers.coding.wording.first_message import first_message, paragraphs, standing_rules
-from codeconvoy.workers.coding.wording.hand_edits import edited_by_hand_message
-from codeconvoy.workers.coding.wording.undo_notice import OtherChange, OtherChanges
+from codeconvoy.workers.coding.wording.first_message import (
+    OTHER_GOALS_FILE,
+    first_message,
+    other_goals_note,
+    paragraphs,
+    standing_rules,
+)
+from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
+from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
 from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
@@ -135,6 +141,9 @@ class EditRound:
             self.others.start_over(began)
         self._unreachable = 0
         """The last snapshot to which the running checkout could not be moved."""
+        self._arrived: list[Change] = []
+        self._searched: dict[str, int] = {}
+        """The files that were updated without a message, with the snapshot in which a search read them."""
         self._objection = ""
         """The message about the last fault that was found in the edits."""
         self._earlier_message = ""
@@ -168,8 +177,10 @@ class EditRound:
         Raises:
             AgentError: the agent could not do the task.
         """
-        self.run.instructions = paragraphs(self.tools.instructions, standing_rules(self._may_ask))
-        description = first_message(self.task, self._work, self.run.briefing)
+        self.run.rules, calls_model = standing_rules(self._may_ask), self.run.program.preset.calls_model
+        if not calls_model:  # a script would take another goal in its message for its own
+            self.run.write_to_home(OTHER_GOALS_FILE, other_goals_note(self.run.briefing))
+        description = first_message(self.task, self._work, self.run.briefing, quotes_others=calls_model)
         if (example := self._work.example) is not None:
             diffs = await read_example(self.tools.checkouts.files, example)
             description = paragraphs(description, example_message(example, diffs))
@@ -185,6 +196,8 @@ class EditRound:
                 verdict = await self._judge(Ended(Progress(has_ended=True)))
             message = edited_by_hand_message(verdict.message if isinstance(verdict, Objection) else message)
         if isinstance(verdict, Reconciled):
+            # The gate, a reviewer or a merge may still bring back the agent, which has not seen these edits.
+            self._objection = EDITED_BY_HAND
             outcome: Reconciled | Asked = verdict
         else:
             outcome = await self.run.complete(description, self._judge, message, self._follow_workspace)
@@ -276,7 +289,9 @@ class EditRound:
             return (
                 ""
                 if self.task.on_move is OnMove.IGNORE
-                else await self._move(collected) or await self._red_head_message()
+                else await self._move(collected)
+                or self._edits_outdated(collected)
+                or await self._red_head_message()
             )
         except Unavailable:  # the next call finds the same changes
             return ""
@@ -318,7 +333,21 @@ class EditRound:
             self._unreachable = changes[-1].number
             return ""
         known = dict.fromkeys((*collected.reads, *(edit.path for edit in collected.edits)), snapshot)
-        changed = changed_since(known, [change for change in changes if change.number <= moved.snapshot])
+        arrived = [change for change in changes if change.number <= moved.snapshot]
+        for path in collected.searched.intersection(moved.updated):
+            self._searched.setdefault(path, snapshot)
+        self._arrived += arrived
+        changed = changed_since(known, arrived)
+        return messages.moved_message(changed) if changed else ""
+
+    def _edits_outdated(self, collected: Collected) -> str:
+        """Return a message if the agent edits a file whose older version a search may have shown it."""
+        known = {
+            edit.path: self._searched.pop(edit.path)
+            for edit in collected.edits
+            if edit.path in self._searched
+        }
+        changed = changed_since(known, self._arrived) if known else {}
         return messages.moved_message(changed) if changed else ""
 
     async def _resume(self, stored: StoredResult) -> str:
@@ -344,7 +373,8 @@ class EditRound:
                 changed = {**await self._landed_since(draft.snapshot), **changed}
         if resolve:
             changed = self._beside_conflicts(changed, conflicting, {edit.path for edit in drafted})
-        self._objection = stored.objection
+        # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
+        self._objection = paragraphs(messages.confirm_message(self.checkout.to_confirm), stored.objection)
         parts = request, resolve, stored.objection, messages.lost_message(stored.left_out)
         return "\n\n".join(filter(None, (*parts, messages.changes_message(changed))))
 

@@ -19,7 +19,11 @@ from codeconvoy.workers.coding.wording.messages import (
 from codeconvoy.workers.isolation.services.ready_made import variables_of
 
 MAX_OTHER_GOALS = 10
-OTHER_GOALS = "Other agents have these tasks, so leave that work to them:"
+OTHER_GOALS = (
+    "Other agents have these tasks, so leave that work to them. If they change the same lines as you, "
+    "the one who ends later is asked to join both:"
+)
+OTHER_GOALS_FILE = "convoy-other-tasks.txt"
 
 RULES = (
     "Edit the files in place. Change nothing that the task doesn't need, and leave no files that don't "
@@ -72,10 +76,16 @@ def standing_rules(may_ask: bool) -> str:
     return f"{introduction}\n{_bullets((*RULES, QUESTIONS) if may_ask else RULES)}"
 
 
-def first_message(task: Task, work: EditWork, briefing: Briefing) -> str:
-    """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
+def other_goals_note(briefing: Briefing) -> str:
     more = [f"and {briefing.more_goals} more"] if briefing.more_goals else []
-    others = f"{OTHER_GOALS}\n{_bullets((*briefing.other_goals, *more))}" if briefing.other_goals else ""
+    return f"{OTHER_GOALS}\n{_bullets((*briefing.other_goals, *more))}" if briefing.other_goals else ""
+
+
+def first_message(task: Task, work: EditWork, briefing: Briefing, quotes_others: bool = True) -> str:
+    """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
+    others = other_goals_note(briefing)
+    if others and not quotes_others:
+        others = f"The tasks of other agents are listed in ~/{OTHER_GOALS_FILE}. Leave that work to them."
     check_notice = (
         "When you end your turn, the check runs on a clean copy with your edits, without a network. If your "
         "edits make it fail, you get its output and can correct them."
@@ -160,7 +170,8 @@ def _services_note(task: Task) -> str:
 
 def protection_notice(task: Task) -> str:
     globs = task.terms.protect
-    return f"Don't create, change or delete files that match {listed(globs)}." if globs else ""
+    notice = f"Don't create, change or delete files that match {listed(globs)} (patterns as in .gitignore)."
+    return notice if globs else ""
 
 
 def campaign_notice(task: Task) -> str:
@@ -169,14 +180,14 @@ def campaign_notice(task: Task) -> str:
     consequence = "is refused" if quota.forbids_silencing else "is sent back, and reported to the user"
     condition = (
         "it fixes at least one of yours, and more than it causes. A right fix may reveal problems in other "
-        "lines, such as callers. That is welcome, and does not count against it"
+        "lines, such as callers. Fix those too if they are few; the rest become new tasks"
         if quota.claims
         else "the total does not rise"
     )
     return (
-        "Other agents fix the other problems, so leave those alone. Line numbers may have moved. Your change "
-        f"is accepted only if {condition}. Correct the code: a change that hides problems with comments, "
-        f"casts or a type such as `Any`, edits the tool's settings or deletes files {consequence}."
+        "Other agents fix the other existing problems, so leave those alone. Line numbers may have moved. "
+        f"Your change is accepted only if {condition}. Correct the code: a change that hides problems with "
+        f"comments, casts or a type such as `Any`, edits the tool's settings or deletes files {consequence}."
     )
 
 

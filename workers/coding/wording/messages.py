@@ -7,10 +7,10 @@ from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import INTENDED
-from codeconvoy.workers.coding.wording.undo_notice import OtherChanges, list_changes
+from codeconvoy.workers.coding.wording.other_changes import OtherChanges, list_changes
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.markers import aside_of
-from codeconvoy.workers.tasks.checks.commands.causes import find_cause
+from codeconvoy.workers.tasks.checks.commands.causes import digest_of, find_cause
 
 NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"
@@ -33,6 +33,10 @@ COMMIT_REQUEST = (
     "in the style of the project's history, an empty line, and a few sentences on what changed and why. It "
     "describes your whole change. In later turns, give it again only if it is no longer true."
 )
+_BOTH_SIDES = (
+    "Make sure that the changes work together: an overload, a call or a branch that one of them added must "
+    "also handle what the others added. Correct that if needed, in their lines too."
+)
 OVERTAKEN = "Check that your work fits the changes below, and end your turn to hand it in again."
 FOLLOW_UP = "Go on with the task, and follow the user's message below."
 NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."
@@ -53,7 +57,10 @@ def user_messages(sent: Sequence[UserMessage]) -> str:
 
 def again_message(task: Task) -> str:
     """Ask the agent to act on its feedback in a further round."""
-    parts = ["Revise your work, and finish the task. It has not been accepted yet:", *task.feedback[-1:]]
+    parts = [
+        "Act on the following, and finish the task. Your edits are kept, but not merged yet:",
+        *task.feedback[-1:],
+    ]
     if task.terms.hold:
         parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
     return "\n\n".join(parts)
@@ -74,12 +81,13 @@ def rebased_message(conflicts: Collection[str], changed: Sequence[str]) -> str:
     return f"Read these files again, since they have changed on the branch: {listed(paths)}" if paths else ""
 
 
-def conflict_message(marked: Sequence[str], unmarked: Mapping[str, bool]) -> str:
+def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequence[str]) -> str:
     """Ask the agent to resolve conflicts; empty if there are none.
 
     Args:
         marked: the files with conflict markers.
-        unmarked: the other files, and whether the agent's version is set aside.
+        aside: the files whose version by the agent is set aside, with the reason.
+        back: the other files.
     """
     parts = []
     if marked:
@@ -89,17 +97,28 @@ def conflict_message(marked: Sequence[str], unmarked: Mapping[str, bool]) -> str
         )
     if locks := tuple(filter(is_lock_file, marked)):
         parts.append(f"Don't merge {listed(locks)} by hand: {REGENERATE}.")
-    if aside := [path for path, is_aside in unmarked.items() if is_aside]:
+    if aside:
         parts.append(
-            f"Decide what becomes of {listed(aside)}, which git can't merge. Each is as others have left it, "
-            f"and your version is beside it, as in {aside_of(aside[0])}: move that back, or delete it."
+            f"Decide what becomes of these files, which could not be merged: {listed(with_reasons(aside))}. "
+            "Each is as others have left it, and your version is beside it, as in "
+            f"{aside_of(next(iter(aside)))}: move that back, or take what is needed from it and delete it."
         )
-    if back := [path for path, is_aside in unmarked.items() if not is_aside]:
+    if back:
         parts.append(
             f"Decide what becomes of {listed(back)}. Others have changed what you have deleted or moved, so "
             "each is as they have left it."
         )
     return "\n".join(parts)
+
+
+def markers_note(lines: Mapping[str, Sequence[int]]) -> str:
+    """Say where the conflicts of each file begin; empty if there are none."""
+    places = [f"{path}:{line}" for path, numbers in lines.items() for line in numbers]
+    return f"The conflicts begin at {listed(places)}." if places else ""
+
+
+def refusal_message(refusals: Mapping[str, str]) -> str:
+    return f"Simply keeping both sides would break {listed(with_reasons(refusals))}." if refusals else ""
 
 
 def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
@@ -109,9 +128,7 @@ def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
     )
     return bool(merged) * (
         f"Read {places} again. Others have changed the same code, and a program has merged both versions "
-        "without understanding them. Make sure that both changes work together, and that whatever one side "
-        "added, such as an overload, a call or a branch, also handles what the other side added. Correct "
-        "it if not. If all is right, end your turn without edits."
+        f"without understanding them. {_BOTH_SIDES} If all is right, end your turn without edits."
     )
 
 
@@ -125,8 +142,8 @@ def changes_message(changes: OtherChanges) -> str:
 def moved_message(changes: OtherChanges) -> str:
     """Tell a running agent of changes in files that it knows."""
     return (
-        "Read the files below again before you rely on them, and go on with your task. Others have changed "
-        f"files that you have read, and your copy now has these changes:\n{list_changes(changes)}"
+        "Read the files below again before you rely on them, and finish your task. Others have changed them, "
+        f"and your copy now has both their work and yours. {_BOTH_SIDES}\n{list_changes(changes)}"
     )
 
 
@@ -244,7 +261,7 @@ def _failure(output: str, cause: str) -> str:
 def hook_message(output: str, edited: Sequence[str]) -> str:
     """Return the refusal of the project's hooks, which have edited these files themselves."""
     note = f" It has already edited {listed(edited)}: read them again first." if edited else ""
-    output = last_lines(output, MAX_OUTPUT_CHARS)
+    output = output if len(output) <= MAX_OUTPUT_CHARS else digest_of(output)
     request = "Correct your changes, which the project's pre-commit hook refuses. Don't change the hook."
     return f"{request}{note}\n\n{output}"
 

@@ -38,7 +38,7 @@ from codeconvoy.orchestrator.ui.cli import INTERRUPTED, report, report_bug, set_
 from codeconvoy.orchestrator.ui.cli.boards import fleet_board
 from codeconvoy.orchestrator.ui.cli.commands.audit import show, sources_of
 from codeconvoy.orchestrator.ui.cli.commands.up import FORCES, BrokerChoice
-from codeconvoy.orchestrator.ui.cli.common import has_live_view, stdout
+from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_note, stdout
 from codeconvoy.orchestrator.ui.cli.live.terminal import live_view
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
@@ -89,7 +89,7 @@ def demo(
         has_mock = connection.embedded and broker is BrokerChoice.AUTO
         lacking = partial(lacks, _sandbox_problem(), no_kafka=has_mock)
         board = stack.enter_context(fleet_board(settings_at(settings, connection), _refuse_job))
-        console.print(f"Watch it in a browser: {board.to()}", soft_wrap=True)
+        print_note(f"Board: {board.to()}")  # the live view repeats notes, and covers all else
         done = asyncio.run(_run(settings, connection, services, job_preview, console, lacking))
     raise typer.Exit(done)
 

@@ -43,15 +43,12 @@ def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None
     def note(number: int, frame: FrameType | None) -> None:
         nonlocal is_told
         is_told = True
-
-    def dispatch_signals() -> None:
-        for number in read.recv(4096):
-            if number in calls:
-                calls[number]()
+        loop.call_soon_threadsafe(calls[number])
 
     with written, read:
         written.setblocking(False)
-        loop.add_reader(read, dispatch_signals)
+        # The socket only wakes the loop: a library that calls `add_signal_handler` replaces it with its own.
+        loop.add_reader(read, read.recv, 4096)
         signal.set_wakeup_fd(written.fileno(), warn_on_full_buffer=False)
         before = {number: signal.signal(number, note) for number in calls}
         try:

@@ -128,3 +128,20 @@ with terminating():
 def test_a_signal_that_arrives_in_a_finalizer_still_ends_the_process():
     done = subprocess.run([sys.executable, "-c", IN_A_FINALIZER], capture_output=True, timeout=WAIT_SECONDS)
     assert (done.returncode, done.stdout, done.stderr) == (128 + signal.SIGTERM, b"unwound\n", b"")
+
+
+def test_a_signal_arrives_after_a_library_has_added_a_handler_to_the_loop():
+    program = """
+import asyncio, signal
+from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals
+
+async def main():
+    stopping = asyncio.Event()
+    with on_signals(stopping.set, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(signal.SIGWINCH, print)  # as the live view does
+        signal.raise_signal(signal.SIGTERM)
+        await stopping.wait()
+
+asyncio.run(main())
+"""
+    subprocess.run((sys.executable, "-c", program), check=True, timeout=WAIT_SECONDS)

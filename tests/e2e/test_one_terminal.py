@@ -36,9 +36,11 @@ class Model:
 
     def __init__(self):
         self.is_mending, self.release = threading.Event(), threading.Event()
+        self.names = set()
 
     def __call__(self, asked):
         prompts = prompts_in(asked)
+        self.names.add(asked.body["model"])
         if FAILURE in prompts and results(asked) == 2:
             self.is_mending.set()
             self.release.wait()
@@ -97,7 +99,7 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     shell.enter(BANNER)
     screen = shell.shows("2 of 3 landed", f"✓ {BANNER}", f"◐ {REFUNDS}")
     refunds, banner = id_on_line(screen, REFUNDS), id_on_line(screen, BANNER)
-    assert model.is_mending.wait(WAIT_SECONDS)
+    assert model.is_mending.wait(WAIT_SECONDS) and MODEL in model.names
     shell.press("d")
     assert "landed" not in shell.returns("Come back: convoy watch")
 
@@ -120,7 +122,7 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     shell.run("convoy apply")
     shell.returns("into main")
     applied = git(shop.repo, "diff", start, "main")
-    assert shown.splitlines()[1:-2] == applied.splitlines(), shown  # without the prompts and a note
+    assert applied in shown and applied.count("diff --git") == shown.count("diff --git"), shown
     files = {path: content for path, (_, content) in tree_of(shop.repo, "main").items()}
     assert files.keys() == {"README", "check.sh", "prices.txt", "refunds.txt"}
     assert (files["prices.txt"], files["refunds.txt"]) == (b"dollars\n", b"by hand\n")

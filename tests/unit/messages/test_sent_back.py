@@ -105,7 +105,7 @@ class Author:
         editing.run.inbox = Inbox(messages)
         with pytest.raises(AgentError, match="stopped"):
             asyncio.run(editing.complete(self.agent.former))
-        return f"{editing.run.told}\n\n{editing.run.inbox.take()}", editing.checkout.path
+        return f"{editing.run.told}\n\n{editing.run.inbox.take(is_resumed=True)}", editing.checkout.path
 
     def objection(self, editing):
         return asyncio.run(editing._judge(Ended(Progress(has_ended=True, summary="Done")))).message

@@ -258,7 +258,9 @@ class AgentRun:
             message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
         if not can_resume:
             self.inbox.taken = 0
-        message = "\n\n".join(filter(None, (message, self.refusals.take(), self.inbox.take())))
+        message = "\n\n".join(
+            filter(None, (message, self.refusals.take(), self.inbox.take(is_resumed=can_resume)))
+        )
         instructions, goal = paragraphs(self.instructions, self.rules), self.task.goal
         is_command = _SLASH_COMMAND.match(goal) and description.startswith(goal)
         parts = (description, instructions) if is_command else (self.instructions, description, self.rules)

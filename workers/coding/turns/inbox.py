@@ -35,8 +35,8 @@ class Inbox:
                     *(message for message in await self.read() if message.number > last),
                 )
 
-    def take(self) -> str:
+    def take(self, *, is_resumed: bool = False) -> str:
         """Return the unread messages as one text for the agent; empty if there are none."""
         if unread := self.unread:
             self.taken = unread[-1].number
-        return user_messages(unread)
+        return user_messages(unread, is_resumed=is_resumed)

@@ -49,10 +49,15 @@ def scope_of(task: Task, work: EditWork) -> str:
     return f"Edit only files that match {listed(work.writes)}." if work.writes else ""
 
 
-def user_messages(sent: Sequence[UserMessage]) -> str:
+def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
+    """Return the user's messages. A resumed conversation holds the agent's own question already."""
+    texts = (
+        f"The user's answer:\n{message.text}" if is_resumed and message.question else str(message)
+        for message in sent
+    )
     advice = f"If the user expects a reply, begin your final message with '{ANSWER}:'."
     only_answers = all(message.question for message in sent)
-    return "\n\n".join((*map(str, sent), *(() if only_answers else (advice,))))
+    return "\n\n".join((*texts, *(() if only_answers else (advice,))))
 
 
 def again_message(task: Task) -> str:

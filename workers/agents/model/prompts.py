@@ -257,6 +257,7 @@ def _test(context: Context, work: TestWork) -> list[str]:
     present = [version for version in context.others if version.path == work.test_path]
     return [
         f"Write tests for {context.file.path} into the one file {work.test_path}.",
+        *(["If no behaviour has changed, answer NO CHANGES."] if context.change is None else []),
         *([f"They are run with: {context.test_command}"] if context.test_command else []),
         *([] if context.import_root is None else [_import_note(context.file.path, context.import_root)]),
         file_part("The file to test", context.file),

@@ -358,7 +358,10 @@ class AgentRun:
             await self.inbox.refresh()
         if is_replaying:
             return ""
-        message = await news(collected) if news and not find_full_disk(self.folders) else ""
+        # After its end a program may still work on a last message, but gets no further one. An update of its
+        # files would go unnoticed.
+        may_update = not (progress.has_ended or find_full_disk(self.folders))
+        message = await news(collected) if news and may_update else ""
         # A refusal is no reason to interrupt a program, or to start another turn.
         refused = self.refusals.take() if self.program.preset.listens and not progress.has_ended else ""
         return "\n\n".join(filter(None, (message, refused)))

@@ -33,7 +33,7 @@ RULES = (
     f"{KEEP_TESTS} If the task itself needs such an edit, end with a line that begins with '{REASON}:'.",
     f"If the task asks a question or asks for a report, begin your final message with '{ANSWER}:'. The "
     "user gets that whole message, and so do the tasks that build on yours.",
-    f"If the task needs no change, end with a line that says {NOTHING_TO_DO}, and why.",
+    f"If the whole task needs no change, end with a line that says {NOTHING_TO_DO}, and why.",
 )
 QUESTIONS = (
     "If you can't go on without a decision that only the user can make, begin your final message with "

@@ -98,7 +98,7 @@ def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequ
     if marked:
         parts.append(
             f"Resolve the merge conflicts in {listed(marked)}. Keep the intent of both sides, and leave no "
-            "conflict marker. What you drop of the other side is reported to the user."
+            f"conflict marker. What you drop of the other side is reported to the user. {_BOTH_SIDES}"
         )
     if locks := tuple(filter(is_lock_file, marked)):
         parts.append(f"Don't merge {listed(locks)} by hand: {REGENERATE}.")

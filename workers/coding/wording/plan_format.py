@@ -38,7 +38,7 @@ same time, each in its own copy, so list only real dependencies. Such tasks may 
 should not edit the same lines.
 - `writes` is optional: globs of the only files that the task may edit.{roles}
 
-Each task becomes one commit, and must not break the project or its tests, so put a change and its tests into \
+Each task becomes one commit, and must break nothing, so put a change and its tests into \
 one task. Every task costs money, so use few: one is enough for a small goal, and the limit is {limit}."""
 
 

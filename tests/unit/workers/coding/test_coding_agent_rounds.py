@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 from shutil import rmtree
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds import editing
 from codeconvoy.workers.coding.wording.messages import hook_message
 from tests.support.agents.agent_rounds import Agent, Script, follow, two
@@ -338,3 +340,14 @@ def test_a_merge_is_still_to_be_read_after_its_confirmation_was_stopped(tmp_path
 def test_a_long_refusal_of_a_hook_keeps_its_first_error():
     output = "ruff....Failed\n- hook id: ruff\n\na.py:1:1: F401 unused\n" + "other....Passed\n" * 1000
     assert "- hook id: ruff\na.py:1:1: F401 unused" in hook_message(output, ())
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_a_checkout_is_not_updated_under_an_agent_that_gets_no_more_messages(tmp_path, has_ended):
+    agent = Agent(tmp_path)
+    editing = agent.begin(lambda root: None)
+    editing.run.activities = AsyncMock()
+    editing.run.calls = SimpleNamespace(failure=None, spent=None, waiting=None)
+    agent.world.edit({"b.py": b"x = 2\n"})
+    asyncio.run(editing.run._pending_messages(editing._follow_workspace, Progress(has_ended=has_ended)))
+    assert editing.checkout.snapshot == (0 if has_ended else 1)

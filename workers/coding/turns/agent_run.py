@@ -258,7 +258,9 @@ class AgentRun:
             message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
         if not can_resume:
             self.inbox.taken = 0
-        message = "\n\n".join(filter(None, (message, self.refusals.take(), self.inbox.take())))
+        message = "\n\n".join(
+            filter(None, (message, self.refusals.take(), self.inbox.take(is_resumed=can_resume)))
+        )
         instructions, goal = paragraphs(self.instructions, self.rules), self.task.goal
         is_command = _SLASH_COMMAND.match(goal) and description.startswith(goal)
         parts = (description, instructions) if is_command else (self.instructions, description, self.rules)
@@ -356,7 +358,10 @@ class AgentRun:
             await self.inbox.refresh()
         if is_replaying:
             return ""
-        message = await news(collected) if news and not find_full_disk(self.folders) else ""
+        # After its end a program may still work on a last message, but gets no further one. An update of its
+        # files would go unnoticed.
+        may_update = not (progress.has_ended or find_full_disk(self.folders))
+        message = await news(collected) if news and may_update else ""
         # A refusal is no reason to interrupt a program, or to start another turn.
         refused = self.refusals.take() if self.program.preset.listens and not progress.has_ended else ""
         return "\n\n".join(filter(None, (message, refused)))

@@ -47,7 +47,7 @@ async def wait_for_answer(
         known = await workspaces.round(workspace, task_id)
         is_queued = known.queued != NOT_QUEUED
         if known.queued > asked:
-            logger.warning("waiting for the gate of workspace %s to check the change", workspace)
+            logger.warning("waiting for the check of the change")
             asked = known.queued
             queued = Queued(task_id=task_id, round=known.number, proposal=asked)
             await send_task(fleet, gate_task(workspace, "", queued))

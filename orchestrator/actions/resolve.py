@@ -79,7 +79,7 @@ async def propose(fleet: Fleet, writer: ProposalWriter, conflict: OpenConflict, 
         # The workspace forgets the rounds of a job that has ended. Its job does not.
         answer = await wait_for(partial(_answer_to_job, fleet, conflict), ANSWER_SECONDS)
         while answer is None and await _is_queued(fleet, conflict):  # the job's deadline ends this wait
-            logger.warning("waiting for the gate of workspace %s to check the change", conflict.workspace)
+            logger.warning("waiting for the check of the change")
             answer = await wait_for(partial(_answer_to_job, fleet, conflict), ANSWER_SECONDS)
     else:
         answer = await wait_for_answer(

@@ -22,7 +22,7 @@ from codeconvoy.schemas.tasks import RevertWork, Task
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
-from codeconvoy.workers.runtime.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
 from codeconvoy.workers.runtime.projection.undoes import undone_by_path
 from codeconvoy.workers.tasks.git.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
@@ -125,6 +125,9 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
         role=GIT_ROLE,
         summary=_summary(work, len(edits), stayed, is_by_user=not task.job_id),
     )
+    if own and not task.job_id:
+        message = _message(own, whole.summary, is_whole=not (stayed or work.paths))
+        whole = msgspec.structs.replace(whole, message=message)
     *parts, last = parts_of(edits, MAX_EDITS)
     for part in parts:
         await _land(access, task, msgspec.structs.replace(whole, edits=tuple(part)))
@@ -174,6 +177,13 @@ def _edit(file: SeenFile, without: Version) -> Edit:
         found_at=file.offset,
         content=None if is_same_content else without.content,
     )
+
+
+def _message(own: Sequence[Change], summary: str, *, is_whole: bool) -> str:
+    """Return the commit message of a user's undo, which names the work as `git revert` does."""
+    more = f" and {len(own) - 1} more" if own[1:] else ""
+    title = f'Revert {"" if is_whole else "a part of "}"{own[0].summary or own[0].role}"{more}'
+    return f"{title}\n\n{summary[:1].upper()}{summary[1:]}."
 
 
 def _summary(work: RevertWork, count: int, stayed: Sequence[str], *, is_by_user: bool) -> str:

@@ -12,7 +12,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
-from tests.support.samples.git_repos import repository, tree_of
+from tests.support.samples.git_repos import git, repository, tree_of
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
@@ -47,6 +47,7 @@ def test_a_job_is_undone_and_the_work_of_others_stays(tmp_path: Path) -> None:
             done = await undo(cast(Fleet, memory), job, ("b.txt",))
             assert "undo 1 file of job j" in done.summary and done.published == "published on out"
             assert branch() == {"a.txt": b"1\n\n\n\n2\n", "b.txt": b"one\n"}
+            assert git(repo, "log", "-1", "--format=%s", "out").startswith('Revert a part of "')
             await undo(cast(Fleet, memory), job, ())
             assert branch() == {"a.txt": b"one\n\n\n\n2\n", "b.txt": b"one\n"}
             again = await undo(cast(Fleet, memory), job, ())

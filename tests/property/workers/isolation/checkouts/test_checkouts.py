@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.merge.markers import OTHERS
 from tests.support.samples.git_repos import git
 from tests.support.worlds.checkout_world import CheckoutWorld, edits, move
 
@@ -107,8 +108,7 @@ def test_a_file_is_merged_as_git_does_it(
         changed = {side for side in (mine, others) if side not in (None, base)}
         assert there == next(iter(changed), None)
     else:
-        label = f"change {answer.change}: edit x.txt, README"
-        assert there == merged_by_git(checkout.path.with_suffix(".git"), base, mine, others, label)
+        assert there == merged_by_git(checkout.path.with_suffix(".git"), base, mine, others, OTHERS)
 
 
 def merged_by_git(directory: Path, base: bytes, mine: bytes, others: bytes, label: str) -> bytes:

@@ -161,7 +161,10 @@ TRAPS = [
 @examples(SAFE + CHECKED)
 def test_a_rule_gives_the_text_and_is_named(expected, path, example):
     *sides, merged = versions(example)
-    assert merge_structure(path, Sides(*sides), is_checked_later=True) == (merged, tuple(expected.split()))
+    assert merge_structure(path, Sides(*sides), is_checked_later=True)[:2] == (
+        merged,
+        tuple(expected.split()),
+    )
 
 
 @examples(SAFE + CHECKED)

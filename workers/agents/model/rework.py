@@ -57,9 +57,11 @@ def again_parts(context: Context, former: EarlierWork) -> list[str]:
         else "Make your whole change again. None of your earlier edits is in the files below."
     )
     how = "Answer with blocks against the files as they are now, and keep what others have added."
-    parts = [f"{request} {how}"]
-    if not task.was_overtaken:
-        parts += feedback_parts("Your answer was not accepted, because:", task.feedback[-1:])
+    # After a conflict, too: if a clean merge was refused, the diffs don't show why.
+    parts = [
+        f"{request} {how}",
+        *feedback_parts("Your answer was not accepted, because:", task.feedback[-1:]),
+    ]
     for file in (context.file, *context.others):
         then = former.shown.get(file.path)
         if former.has_landed:

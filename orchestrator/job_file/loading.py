@@ -188,7 +188,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from planning_problems(spec, roles)
     yield from _pipeline(spec, roles)
     yield from _escalation(spec, roles)
-    yield from model_problems(spec, roles, roles_asked(spec))
+    yield from model_problems(spec, roles)
     yield from accept_problems(spec, roles)
     yield from protect_problems(spec)
     yield from pull_request_problems(spec)

@@ -48,6 +48,7 @@ from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
@@ -84,6 +85,7 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
         warn_of_login(known[name])
         try:
             check_declared(known[name], credentials)
+            require_model(known[name], job_preview.spec.models)
         except BadInput as error:
             if runs_here:
                 raise

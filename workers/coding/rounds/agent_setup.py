@@ -106,6 +106,9 @@ class AgentRuns:
         tools, task, program = self.tools, self.task, self.tools.program
         if model := task.models.get(task.role):
             program = replace(program, model=replace(program.model, model=model))
+        if program.preset.needs_model and not program.model.model:
+            remedy = f"Add --model NAME, or set model under [roles.{task.role}] in the worker's roles file"
+            raise AgentError(f"{program.preset.title} needs a model. {remedy}")
         newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
         begun = await tools.activities.begin(task, newest if snapshot is None else snapshot)
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.job_file.loading import check_reporting, problems, spec_of_goals
+from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.orchestrator.ui.cli.arguments import (
     AgentOption,
     BudgetOption,
@@ -142,6 +143,7 @@ def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:
     for role in (role for role in roles.values() if not role.needs_path):
         try:
             check_declared(role, credentials)
+            require_model(role, {})
         except BadInput as error:
             unusable[role.name] = error
         else:

@@ -4,6 +4,7 @@ import pytest
 
 from codeconvoy.orchestrator.client.options import make_job, read_job
 from codeconvoy.orchestrator.job_file.loading import problems
+from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.roles.registry import load_roles
 from tests.support.samples.git_repos import repository
@@ -34,7 +35,6 @@ def test_the_model_is_that_of_the_chosen_agent(job_with, options, models):
 @pytest.mark.parametrize(
     ("options", "reason"),
     [
-        ({"agent": ["opencode"]}, "OpenCode needs a model"),
         ({"model": "--help"}, "not the name of a model"),
         ({"model": 'a"b'}, "not the name of a model"),
         ({"agent": ["isort"], "model": "opus"}, "no coding agent"),
@@ -42,6 +42,14 @@ def test_the_model_is_that_of_the_chosen_agent(job_with, options, models):
 )
 def test_a_job_is_refused(job_with, options, reason):
     assert any(reason in problem.reason for problem in problems(job_with(**options), load_roles()))
+
+
+def test_only_the_machine_that_runs_an_agent_demands_its_model(job_with):
+    roles = load_roles()
+    assert not list(problems(job_with(agent=["opencode"]), roles))
+    require_model(roles["opencode"], {"opencode": "qwen3:8b"})
+    with pytest.raises(BadInput, match="OpenCode needs a model"):
+        require_model(roles["opencode"], {})
 
 
 def test_one_model_does_not_fit_two_agents(job_with):

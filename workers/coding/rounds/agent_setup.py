@@ -103,12 +103,7 @@ class AgentRuns:
         self, draft: StoredResult | None = None, snapshot: int | None = None
     ) -> AsyncIterator[AgentRun]:
         """Set up the agent on a snapshot, by default the newest, with the edits of a draft on top."""
-        tools, task, program = self.tools, self.task, self.tools.program
-        if model := task.models.get(task.role):
-            program = replace(program, model=replace(program.model, model=model))
-        if program.preset.needs_model and not program.model.model:
-            remedy = f"Add --model NAME, or set model under [roles.{task.role}] in the worker's roles file"
-            raise AgentError(f"{program.preset.title} needs a model. {remedy}")
+        tools, task, program = self.tools, self.task, self._program()
         newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
         begun = await tools.activities.begin(task, newest if snapshot is None else snapshot)
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
@@ -197,6 +192,16 @@ class AgentRuns:
         jobs = await read_jobs(tools.jobs, tools.activities, task) if tools.jobs else []
         briefing = briefing_of(task, view.base if view else None, jobs, files, network)
         return await tools.activities.first_briefing(task, briefing)
+
+    def _program(self) -> AgentProgram:
+        """Return the role's program, with the model that the job has chosen."""
+        task, program = self.task, self.tools.program
+        if model := task.models.get(task.role):
+            program = replace(program, model=replace(program.model, model=model))
+        if program.preset.needs_model and not program.model.model:
+            remedy = f"Add --model NAME, or set model under [roles.{task.role}] in the worker's roles file"
+            raise AgentError(f"{program.preset.title} needs a model. {remedy}")
+        return program
 
     def _inbox(self) -> Inbox:
         jobs, task = self.tools.jobs, self.task

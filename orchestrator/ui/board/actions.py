@@ -98,7 +98,7 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
     if target is None or target.branch != form.text("branch"):
         raise BadInput("repository", f"it is not on the branch {form.text('branch')!r}", remedy)
     pending = await prepare_apply(fleet, job, target.root, squash=form.has("squash"))
-    if pending.plan.commit != form.text("commit"):
+    if form.has("commit") and pending.plan.commit != form.text("commit"):  # a script may leave it out
         raise BadInput("job", "its result has changed since the page was loaded", "Read the page again")
     applied = await asyncio.to_thread(pending.take_out if form.has("take_out") else pending.apply)
     message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes))

@@ -548,7 +548,7 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     tree = place.files(f"convoy/{place.directory.name}")
     assert sorted(tree["notes.txt"].split()) == [b"claude-code", b"codex", b"sed"]
     assert tree["run.sh"] == FILES["run.sh"], "of which only the mode has changed"
-    told = [one for one in server.asked[begun:] if "Others have changed files" in str(one.messages)]
+    told = [one for one in server.asked[begun:] if "Others have changed them" in str(one.messages)]
     assert {asked.api for asked in told} == {"messages", "responses"}
 
 
@@ -618,7 +618,7 @@ def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(plac
 
 
 def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place: Place) -> None:
-    waiting = {"role": "sed", "goal": "Wait for ever\nRUN while echo .; do sleep 1; done"}
+    waiting = {"role": "sed", "goal": "Wait for ever and ever\nRUN while echo .; do sleep 1; done"}
     job_id = place.fleet.submit(place.job(waiting))
 
     def has_begun() -> bool:
@@ -630,7 +630,9 @@ def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place
     tree = place.run(sed("cp ~/told told; cp ~/convoy-other-tasks.txt others", role="prompted"))
     told = tree["told"].decode()
     place.fleet.convoy("cancel", job_id).good()
-    assert tree["others"].decode() == f"{OTHER_GOALS}\n- Wait for ever" and "Wait for ever" not in told
+    assert (
+        tree["others"].decode() == f"{OTHER_GOALS}\n- Wait for ever and ever" and "Wait for ever" not in told
+    )
     assert told.startswith("Be brief.\n\nRUN ") and RULES[-1] in told
 
 

@@ -631,7 +631,7 @@ def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place
     told = tree["told"].decode()
     place.fleet.convoy("cancel", job_id).good()
     assert (
-        tree["others"].decode() == f"{OTHER_GOALS}\n- Wait for ever and ever" and "Wait for ever" not in told
+        tree["others"].decode() == f"{OTHER_GOALS}\n* Wait for ever and ever" and "Wait for ever" not in told
     )
     assert told.startswith("Be brief.\n\nRUN ") and RULES[-1] in told
 

@@ -32,7 +32,7 @@ _STEP = re.compile(
     r"|Resolve the merge conflicts in (?P<conflicts>.+?)\. Keep",
     re.MULTILINE,
 )
-_OTHER_GOALS = re.compile(rf"{re.escape(OTHER_GOALS)}(?:\n- .*)+")
+_OTHER_GOALS = re.compile(rf"{re.escape(OTHER_GOALS)}(?:\n\* .*)+")
 _LAST = re.compile(r"^(?:SAY (.+)|REFUSE)$", re.MULTILINE)
 _READ = {"Read", "read", "read_file", "view"}
 _EDIT = {"Edit", "edit", "replace"}

@@ -101,7 +101,7 @@ def test_a_goal_with_a_short_heading_is_described():
 
 def test_many_other_goals_are_counted():
     task, briefing = briefed(goals=[f"Translate page {number}" for number in range(30)])
-    assert first_message(task, task.work, briefing).endswith("\n- Translate page 10\n- and 19 more")
+    assert first_message(task, task.work, briefing).endswith("\n* Translate page 10\n* and 19 more")
 
 
 @pytest.mark.parametrize("kind", REVIEWS)

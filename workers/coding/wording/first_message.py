@@ -196,7 +196,8 @@ def paragraphs(*texts: str) -> str:
 
 
 def _bullets(items: Iterable[str]) -> str:
-    return "\n".join(f"- {item}" for item in items)
+    # Scripts take the lines that begin with a hyphen for a campaign's problems.
+    return "\n".join(f"* {item}" for item in items)
 
 
 def _code(command: str) -> str:

@@ -614,7 +614,7 @@ def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(plac
     assert "Arguments: <it>" in prompts_in(claude)
     assert "check takes a few seconds" in claude.system and "- Break it too" in claude.system
     assert "check takes a few seconds" in prompts_in(codex)
-    assert f"{OTHER_GOALS}\\n- Break it" in str(codex.body)
+    assert f"{OTHER_GOALS}\\n* Break it" in str(codex.body)
 
 
 def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place: Place) -> None:

@@ -18,7 +18,7 @@ LAST_1000 = -2000 - 1000  # librdkafka's RD_KAFKA_OFFSET_TAIL(1000)
 def read_last(topic: str) -> Consumer:
     """A consumer of the last records of each partition, and of all that are written from now on."""
     consumer = Consumer({**KAFKA, "group.id": "unused", "enable.auto.commit": False})
-    partitions = consumer.list_topics(topic, 10).topics[topic].partitions
+    partitions = consumer.list_topics(topic, SECONDS).topics[topic].partitions
     consumer.assign([TopicPartition(topic, number, LAST_1000) for number in partitions])
     return consumer
 

@@ -612,7 +612,7 @@ def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(plac
     assert RULES[-1] in claude.system and RULES[-1] in developer
     assert RULES[-1] not in prompts_in(claude) + prompts_in(codex)
     assert "Arguments: <it>" in prompts_in(claude)
-    assert "check takes " in claude.system and "- Break it too" in claude.system
+    assert "check takes " in claude.system and "* Break it too" in claude.system
     assert "check takes " in prompts_in(codex)
     assert f"{OTHER_GOALS}\\n* Break it" in str(codex.body)
 

@@ -1,4 +1,4 @@
-"""Tells work that is gone from work that an agent has joined with its own.
+"""Distinguishes work that is gone from work that an agent has joined with its own.
 
 git compares lines, and to join two edits of a line is to rewrite it. So this compares words.
 """
@@ -19,7 +19,7 @@ _DOCUMENTS = (".md", ".markdown", ".mdx", ".rst", ".adoc")
 _NEARBY = 2
 """Edits with up to this many lines between them count as one, since joining often breaks lines anew."""
 _MAX_COMPARISONS = 100_000
-"""Of removed with inserted lines. Beyond it, every rewritten line counts as gone."""
+"""The most pairs of a removed and an inserted line. If there are more, a rewritten line counts as gone."""
 
 Tokens = tuple[str, ...]
 

@@ -81,3 +81,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """See `Unmerged.to_confirm`."""
     has_revealed: bool = False
     """See `CheckFailed.has_revealed`."""
+    is_overdue: bool = False
+    """See `CheckFailed.is_overdue`."""

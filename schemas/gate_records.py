@@ -8,6 +8,10 @@ from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.services import ServiceSpec
 
 FLAKY_CHECK = "the check has failed and then passed on the same files"
+OVERDUE_ADVICE = (
+    "If your change makes the check hang, correct that. If it is meant to be this slow, keep the change as "
+    "it is, and the check will get more time. The end of its output:"
+)
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -91,6 +95,8 @@ class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The tests that `cause` names, if any."""
     has_revealed: bool = False
     """With `misses_quota`: the change may land, but its agent first gets the few problems that it reveals."""
+    is_overdue: bool = False
+    """The check has not failed, but was stopped since it took far longer than usual. The author is asked."""
 
 
 class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):
@@ -150,5 +156,13 @@ class CheckEnded(_Record, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """No command was run, because each has passed before. It does not count as a run."""
 
 
-GateRecord = GateConfigured | HeadChecked | CheckBegun | CheckEnded
+class CheckProgress(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckProgress"):
+    """A run of the check has begun or ended a command. Information only: no answer depends on it."""
+
+    run_id: str
+    commands: tuple[str, ...]
+    """Those that run now: `prepare`, the names of named checks, or the start of a plain one."""
+
+
+GateRecord = GateConfigured | HeadChecked | CheckBegun | CheckEnded | CheckProgress
 """The records that are about the gate as a whole, and belong to no round."""

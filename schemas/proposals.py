@@ -131,6 +131,8 @@ class Terms(_Record, frozen=True, kw_only=True):
     """The task was sent back for weakened tests already, and is not sent back for that again."""
     quota: Quota | None = None
     """Set for the tasks of a campaign."""
+    may_be_slow: bool = False
+    """Its author has been asked about an overdue check, or can't be. The check gets its whole time limit."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):

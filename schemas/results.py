@@ -102,6 +102,8 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The cause with which a check that has passed has failed on the same files before."""
     cause: str = ""
     """One line that explains why a preflight's check `is_red`."""
+    durations: dict[str, float] = {}
+    """The seconds that each command of a preflight's check has run, by its name, which may be empty."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

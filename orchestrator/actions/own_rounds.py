@@ -87,7 +87,9 @@ async def run_task(
         round=1,
         goal="",
         after=after,
-        terms=Terms(strategies=(Strategy.THREE_WAY,), is_gated=await has_gate(fleet, workspace)),
+        terms=Terms(
+            strategies=(Strategy.THREE_WAY,), is_gated=await has_gate(fleet, workspace), may_be_slow=True
+        ),
         deadline_seconds=seconds or TASK_SECONDS,
         work=work,
     )

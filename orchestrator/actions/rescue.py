@@ -67,6 +67,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         reads=(),
         earlier=(),
         terms=Terms(
+            may_be_slow=True,
             strategies=(Strategy.THREE_WAY,),
             goal=task.goal,
             is_gated=await has_gate(fleet, task.workspace),

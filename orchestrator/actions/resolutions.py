@@ -90,6 +90,7 @@ def _proposal(
             strategies=(Strategy.THREE_WAY,),
             goal=opened.proposed.terms.goal,
             is_gated=opened.proposed.terms.is_gated,
+            may_be_slow=True,
             hold=needs_review,
             protect=opened.proposed.terms.protect,
         ),

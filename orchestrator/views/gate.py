@@ -1,6 +1,8 @@
 """Reads the gate of a job's workspace, for views of the job."""
 
-from codeconvoy.orchestrator.fleet.wording import counted, plain
+from collections.abc import Sequence
+
+from codeconvoy.orchestrator.fleet.wording import counted, duration, plain
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
@@ -31,6 +33,13 @@ def queue_places(gate: GateState | None) -> dict[str, str]:
         + (", being checked" if entry.task_id in checked else "")
         for place, entry in enumerate(gate.queue, 1)
     }
+
+
+def describe_check(commands: Sequence[str], since: int, now: int) -> str:
+    """Return a phrase such as `being checked for 42 s: lint, api`. Times are in milliseconds."""
+    seconds = max(0, now - since) / 1000
+    elapsed = f"{seconds:.0f} s" if seconds < 60 else duration(seconds)
+    return f"being checked for {elapsed}: {', '.join(commands)}".removesuffix(": ")
 
 
 def describe_run(job: JobState, run: RunningCheck) -> str:

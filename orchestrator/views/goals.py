@@ -163,8 +163,15 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
         return _Standing(GoalState.LANDING, _describe_help(helping))
     author = next(task for task in authors if task.state.status.is_open)
     wait, state = author.wait, author.state
+    if check := author.observed.checks.get(state.task.task_id):
+        return _Standing(GoalState.LANDING, check)
     if wait is not None and not (wait.reason == NO_WORKER_YET and state.reason):
         return _waiting_standing(author, wait)
+    return _working_standing(author)
+
+
+def _working_standing(author: TaskView) -> _Standing:
+    state = author.state
     if author.activity and author.activity.repeats:
         return _Standing(GoalState.WORKING, describe_loop(author.activity))
     if author.activity and author.activity.fault:
@@ -193,8 +200,7 @@ def _describe_help(helping: Sequence[TaskView]) -> str:
 def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
     match wait.cause:
         case WaitCause.GATE:
-            is_checked = task.state.task.task_id in task.observed.being_checked
-            return _Standing(GoalState.LANDING, "being checked" if is_checked else "waits for the check")
+            return _Standing(GoalState.LANDING, "waits for the check")
         case WaitCause.MERGE:
             return _Standing(GoalState.LANDING, "being merged" if task.state.merge else "accepted")
         case WaitCause.REVIEW:

@@ -258,6 +258,7 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
         activities=await RedisActivities(fleet.redis, fleet.redis_prefix).read(of_agents),
         gate=workspace.gate if workspace is not None and job.has_gate else None,
         branch=workspace.base.branch if workspace is not None else "",
+        now=fleet.now(),
         coding_roles={name for name, role in fleet.roles.items() if not role.needs_path},
     )
     # A live view is read several times a second, and an undo is one of the changes that the job lacks.

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, short_line
 from codeconvoy.orchestrator.views.decisions import open_decisions
-from codeconvoy.orchestrator.views.gate import describe_run, queue_places
+from codeconvoy.orchestrator.views.gate import describe_check, describe_run, queue_places
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import cause_of
@@ -80,14 +80,26 @@ class Observations:
     """The roles that the job waits for, and that have no running worker."""
     branch: str = ""
     """The branch of the job's workspace."""
+    now: int = field(default=0, compare=False)
+    """The time of the observation, in milliseconds since the epoch."""
 
     @cached_property
     def places(self) -> Mapping[str, str]:
         return queue_places(self.gate)
 
     @cached_property
-    def being_checked(self) -> Collection[str]:
-        return {task_id for run in self.gate.running for task_id in run.tasks} if self.gate else ()
+    def checks(self) -> Mapping[str, str]:
+        """A phrase for each task whose edits are being checked, after a turn or at the gate."""
+        at_gate = {
+            task_id: describe_check(run.commands, run.since, self.now)
+            for run in (self.gate.running if self.gate else ())
+            for task_id in run.tasks
+        }
+        return at_gate | {
+            task_id: describe_check(activity.checks, activity.check_since, self.now)
+            for task_id, activity in self.activities.items()
+            if activity.checks
+        }
 
 
 NOTHING_OBSERVED = Observations()
@@ -240,6 +252,8 @@ def describe_activity(state: TaskState, activity: Activity) -> str:
     step = f": {short_line(activity.step)}" if activity.step else ""
     if activity.repeats:
         step = f": {describe_loop(activity)}"
+    if activity.checks:
+        step = f": being checked: {short_line(', '.join(activity.checks))}"
     if activity.waiting:
         step = f": waiting: {short_line(activity.waiting)}"
     return f"{state.task.role} {plain(label_of(state))}: {files}{spent}{step}"

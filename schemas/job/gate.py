@@ -6,7 +6,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.deprecated.unmerged_paths import names_in_reason
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
-from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.gate_records import OVERDUE_ADVICE, GateSettings
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, TaskEvent, TaskState
 from codeconvoy.schemas.job.step import Dispatch, Step
@@ -86,7 +86,9 @@ def _ask_gate(step: Step, queued: Queued) -> None:
 def check_feedback(answer: Answer, *, is_final: bool) -> Reason:
     """Explain why the gate has sent a proposal back: to its author or, more briefly, to the job's user."""
     output = last_lines(answer.check_output, MAX_REASON_CHARS // 2) if is_final else answer.check_output
-    if answer.misses_quota:
+    if answer.is_overdue and not is_final:
+        return f"{answer.check_cause}\n{OVERDUE_ADVICE}\n\n{output}"
+    if answer.misses_quota or answer.is_overdue:
         return f"{answer.check_cause}\n{output}"
     return FailsAtGate(answer.check_cause, answer.failed_tests, output)
 

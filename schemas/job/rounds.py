@@ -25,6 +25,7 @@ from codeconvoy.schemas.job.submission_replies import refuse
 from codeconvoy.schemas.job.talk import note_missed_rules, on_asked
 from codeconvoy.schemas.job.weakening import (
     after_failed_check,
+    asked_about_delay,
     questioned,
     shown_revealed,
     weakening_feedback,
@@ -220,6 +221,9 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     """Have the author mend a proposal that breaks the check. That costs a round."""
     if answer.has_revealed:
         step.send_again(shown_revealed(state), check_feedback(answer, is_final=False))
+        return
+    if answer.is_overdue and step.can_retry(state := asked_about_delay(state)):
+        step.send_again(state, check_feedback(answer, is_final=False))
         return
     step.count(failed_checks=1)
     feedback = check_feedback(answer, is_final=not (step.can_retry(state) or can_escalate(step, state)))

@@ -11,6 +11,11 @@ def after_failed_check(state: TaskState) -> TaskState:
     return _with_terms(state, has_failed_check=True)
 
 
+def asked_about_delay(state: TaskState) -> TaskState:
+    """Return a task that gets a free round to end a hang of the check, or to keep its slower change."""
+    return _with_terms(state, has_failed_check=True, may_be_slow=True).with_free_round()
+
+
 def questioned(state: TaskState) -> TaskState:
     """Return a task that gets a free round to restore what it has weakened, or to give its reason."""
     return _with_terms(state, was_questioned=True).with_free_round()

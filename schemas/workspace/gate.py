@@ -12,6 +12,7 @@ from codeconvoy.schemas.gate_records import (
     CheckBegun,
     CheckEnded,
     CheckOutcome,
+    CheckProgress,
     GateConfigured,
     GateRecord,
     HeadChecked,
@@ -68,6 +69,12 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
     if isinstance(record, GateConfigured):
         unchecked = replace(gate, red=None, red_output="", red_cause="")
         return replace(workspace, base=replace(base, gate=record.settings), gate=unchecked)
+    if isinstance(record, CheckProgress):
+        running = tuple(
+            replace(run, commands=record.commands) if run.run_id == record.run_id else run
+            for run in gate.running
+        )
+        return replace(workspace, gate=replace(gate, running=running))
     if not 0 <= record.head <= workspace.changes:
         return workspace
     return replace(workspace, gate=_on_check(gate, record, timestamp))

@@ -466,6 +466,7 @@ def _on_check_failed(
         check_output=output,
         check_cause=failed.cause[:MAX_REASON_CHARS],
         failed_tests=failed.failed_tests,
+        is_overdue=failed.is_overdue,
     )
     if failed.misses_quota:
         answer = msgspec.structs.replace(

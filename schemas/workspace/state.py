@@ -117,6 +117,7 @@ class RunningCheck(_State, frozen=True, kw_only=True):
     since: int
     """Milliseconds since the epoch."""
     step: str = ""
+    commands: tuple[str, ...] = ()
 
 
 class GateState(_State, frozen=True, kw_only=True):

@@ -17,7 +17,6 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, read_commit
-from codeconvoy.workers.tasks.checks import whole_check
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands import preparation
 from codeconvoy.workers.tasks.checks.commands.passes import VALID_SECONDS, Reuse
@@ -187,8 +186,7 @@ def test_the_preflight_finds_a_command_that_cannot_start_among_others(project: P
 
 
 def test_the_quickest_command_starts_first(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(whole_check, "MIN_AT_ONCE", 1)
-    monkeypatch.setattr(os, "cpu_count", lambda: 1)
+    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0})
     check(project, {"slow": "true"})
     commands = SnapshotCommands(project.preparations, CheckSetup(check={"slow": "true", "new": ":"}))
     asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE))

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Mode, Usage
 from codeconvoy.schemas.findings import CheckFinding
-from codeconvoy.schemas.proposals import NOT_QUEUED, Edit, Proposed
+from codeconvoy.schemas.proposals import NOT_QUEUED, Edit, Proposed, Terms
 from codeconvoy.schemas.tasks import ReleaseWork, Task
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.contract import WholeChange
@@ -120,13 +120,12 @@ class HeldProposals:
         if work.reworked is not None:
             reworked = await self.read(task.workspace, work.reworked)
             if not await self.keeps_own_lines(task.workspace, proposed, reworked):
-                terms = replace(task.terms, has_failed_check=reworked.terms.has_failed_check)
-                return replace(reworked, terms=terms, merge=None)
+                return replace(reworked, terms=_with_check_history(task.terms, reworked), merge=None)
             # The same lines may weaken other tests now. The gate compares with what the reviewers were shown.
             proposed = replace(reworked, keeps_own_lines=True, weakened=proposed.weakened)
         return replace(
             proposed,
-            terms=replace(task.terms, hold=False, has_failed_check=proposed.terms.has_failed_check),
+            terms=replace(_with_check_history(task.terms, proposed), hold=False),
             merge=None,
             extends=None,
             approval=replace(approval, merged_by=proposed.merge.strategy if proposed.merge else None),
@@ -165,3 +164,9 @@ def compare_files(
     return WholeChange(
         tuple(before), tuple(after), diff.decode(errors="replace").replace("\0", "\\0"), weakened
     )
+
+
+def _with_check_history(terms: Terms, proposed: Proposed) -> Terms:
+    """Add to a task's terms what only the worker of a proposal knows of the check."""
+    own = proposed.terms
+    return replace(terms, has_failed_check=own.has_failed_check, may_be_slow=own.may_be_slow)

@@ -50,6 +50,11 @@ class GateWorld(TaskWorld):
         """Propose edits that have to pass the gate."""
         return self.propose(files, task, is_gated=True, **fields)
 
+    def measure(self, seconds: float) -> None:
+        """Let a preflight pass in this time."""
+        checked = Checked(passed=True, executed=True, exit_code=0, seconds=seconds)
+        asyncio.run(self.gate.record_preflight(asyncio.run(self.log.view(NAME)), checked))
+
     def first_task(self) -> Task:
         """Return the gate's task for the oldest queued proposal."""
         entry = self.state.queue[0]

@@ -101,6 +101,7 @@ class TaskWorld:
         *,
         consistency: Consistency = Consistency.EVENTUAL,
         is_gated: bool = False,
+        may_be_slow: bool = False,
         quota: Quota | None = None,
         **fields: object,
     ) -> Verdict:
@@ -110,7 +111,13 @@ class TaskWorld:
         made = Proposed(
             snapshot=at,
             edits=edits,
-            terms=Terms(strategies=strategies, consistency=consistency, is_gated=is_gated, quota=quota),
+            terms=Terms(
+                strategies=strategies,
+                consistency=consistency,
+                is_gated=is_gated,
+                may_be_slow=may_be_slow,
+                quota=quota,
+            ),
             result=Worked(),
             role="r",
             **fields,  # type: ignore[arg-type]

@@ -9,9 +9,11 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.job.gate import check_feedback
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.reasons import FailsAtGate, NotApproved, as_feedback
@@ -21,6 +23,7 @@ from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.agents.contract import EarlierWork, Intent
 from codeconvoy.workers.agents.model.prompts import build
 from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.turn import Ended
@@ -29,6 +32,7 @@ from codeconvoy.workers.git.commit_text import message_from, title_of
 from codeconvoy.workers.tasks.checks.commands.causes import find_cause
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end_of
 from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
+from codeconvoy.workers.tasks.checks.time_limits import describe_overdue
 from tests.support.agents import contexts
 from tests.support.agents.agent_rounds import Agent, follow
 
@@ -206,14 +210,34 @@ def test_undone_work(author, message):
     assert ">>>>>>> Add a timeout to prompt()\n" in (editing.checkout.path / PATH).read_text()
 
 
-def test_failed_check(author, failure, message):
+def objection_to(author, failure):
     async def fail(tree, edits):
         return failure
 
     editing = author.agent.begin(author.edit)
-    editing._check = SimpleNamespace(command="pytest -q", failure=fail, commands=editing._check.commands)
+    editing._check = SimpleNamespace(failure=fail, commands=editing._check.commands)
     author.edit(editing.checkout.path)
-    message("sent_back/failed_check", author.objection(editing))
+    return author.objection(editing)
+
+
+def test_failed_check(author, failure, message):
+    message("sent_back/failed_check", objection_to(author, CheckFailure("pytest -q", failure)))
+
+
+STOPPED = CommandOutcome(CheckOutcome.TIMED_OUT, "........\nstopped after 120 s, its time limit", seconds=120)
+OVERDUE = describe_overdue(STOPPED, CommandOutcome(CheckOutcome.PASSED, seconds=1.2))
+
+
+def test_overdue_check(author, message):
+    message("sent_back/overdue_check", objection_to(author, CheckFailure("pytest -q", STOPPED, OVERDUE)))
+
+
+def test_overdue_at_the_gate(drafted, message):
+    answer = Answer(
+        kind=AnswerKind.SENT_BACK, change=0, check_output=STOPPED.output, check_cause=OVERDUE, is_overdue=True
+    )
+    feedback = as_feedback(check_feedback(answer, is_final=False))
+    message("sent_back/overdue_gate", drafted.resume(feedback=(feedback,))[0])
 
 
 def test_failed_gate(drafted, failure, message):

@@ -8,6 +8,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from cachetools import LRUCache
+
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -52,6 +54,8 @@ from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 HOOKS_SHARE = 6
 """A run of the hooks may take the task's time divided by this."""
+MAX_MEASURED = 256
+"""The jobs for which a worker remembers the durations of the check."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,6 +79,8 @@ class Tools:
     """The source of messages for running agents."""
     transcripts: RedisPrompts | None = None
     folders: tuple[Path, ...] = ()
+    check_durations: LRUCache[str, dict[str, float]] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
+    """The `AgentCheck.durations` of each job."""
 
     @property
     def held(self) -> HeldProposals:

@@ -8,6 +8,7 @@ from codeconvoy.schemas.job.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.named_checks import check_commands
+from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import Base
@@ -50,9 +51,11 @@ def briefing_of(
     checks = check_commands(base.check) if base and base.check else {}
     selections = (command_for_some_tests(command, files) for command in checks.values())
     goals = _other_goals(task, jobs)
+    preflights = [*filter(None, (_preflight_with(job, checks) for job in jobs))]
     return Briefing(
         checks=checks,
-        check_seconds=next(filter(None, (_check_seconds(job, checks) for job in jobs)), 0.0),
+        check_seconds=next((preflight.seconds for preflight in preflights if _is_complete(preflight)), 0.0),
+        durations=preflights[0].durations if preflights else {},
         some_tests=tuple(dict.fromkeys(filter(None, selections))),
         network=network,
         other_goals=tuple(_described(goal) for goal in goals[:MAX_OTHER_GOALS]),
@@ -66,13 +69,12 @@ def _described(goal: str) -> str:
     return f"{title}: {title_of(body)}" if body and len(title.split()) < _TELLING_WORDS else title
 
 
-def _check_seconds(job: JobState, checks: dict[str, str]) -> float:
-    """Return the time of a preflight that has run these commands to their end; 0 if there is none."""
-    preflight = preflight_of(job)
-    if preflight is None or job.spec is None or check_commands(job.spec.check) != checks:
-        return 0.0
-    has_run = preflight.passed or (preflight.is_red and preflight.executed and not preflight.checks_nothing)
-    return preflight.seconds if has_run else 0.0
+def _preflight_with(job: JobState, checks: dict[str, str]) -> Checked | None:
+    return preflight_of(job) if job.spec is not None and check_commands(job.spec.check) == checks else None
+
+
+def _is_complete(preflight: Checked) -> bool:
+    return preflight.passed or (preflight.is_red and preflight.executed and not preflight.checks_nothing)
 
 
 def _other_goals(task: Task, jobs: Sequence[JobState]) -> list[str]:

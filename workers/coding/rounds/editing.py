@@ -86,12 +86,7 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
     ends = asyncio.get_running_loop().time() + task.deadline_seconds
     draft = await load_draft(tools, task, work.tests)
     async with runs.open(draft) as run:
-        view = await tools.workspaces.view(task.workspace)
-        report = view.base.gate.check_report if view and view.base.gate else ""
-        commands = runs.commands.with_setup(check=view.base.check if view else "", check_report=report)
-        # Without a gate, no later run could send back a change that only breaks a fresh clone.
-        commands = replace(commands, is_fresh=task.fresh_check and not task.terms.is_gated)
-        check = AgentCheck(commands, task.deadline_seconds / CHECK_SHARE, runs.warnings.append)
+        check = await _check_for(runs, run)
         hooks = runs.hooks(lambda path: not outside_of(task, work, [path]))
         began = None if draft else await read_earlier_start(tools.records, task)
         first = EditRound(tools, run, work, check, began, hooks=hooks)
@@ -102,8 +97,28 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
                 raise
             logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
     async with runs.open() as run:
+        check = await _check_for(runs, run)
         again = EditRound(tools, run, work, check, first.others.began, stores_failure=False, hooks=hooks)
         return await again.complete_and_store(None, ends)
+
+
+async def _check_for(runs: AgentRuns, run: AgentRun) -> AgentCheck:
+    tools, task = runs.tools, runs.task
+    view = await tools.workspaces.view(task.workspace)
+    gate = view.base.gate if view else None
+    commands = runs.commands.with_setup(
+        check=view.base.check if view else "", check_report=gate.check_report if gate else ""
+    )
+    return AgentCheck(
+        # Without a gate, no later run could send back a change that only breaks a fresh clone.
+        replace(commands, is_fresh=task.fresh_check and not task.terms.is_gated),
+        task.deadline_seconds / CHECK_SHARE,
+        runs.warnings.append,
+        is_gated=task.terms.is_gated and gate is not None,
+        durations=tools.check_durations.setdefault(task.job_id, dict(run.briefing.durations)),
+        may_be_slow=task.terms.may_be_slow,
+        show=run.show_check,
+    )
 
 
 async def _should_start_over(run: AgentRun) -> bool:
@@ -230,9 +245,7 @@ class EditRound:
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         if objection is None and (failure := await self._check.failure(tree, reconciled.collected.edits)):
-            objection = failed_check(
-                self._check.command, failure.digest, failure.cause, failure.name_failed_tests()
-            )
+            objection = failed_check(failure)
             await self._weakening.note_failed_check(reconciled.collected.edits, self._check.commands.setup)
         if objection is None:
             self._objection = ""
@@ -430,7 +443,8 @@ class EditRound:
             self.task, answer, result, self.tools.agent_id, collected.snapshot, edits, collected.reads
         )
         proposed = await self._weakening.add_to(proposed, collected.edits, self._check.commands.setup)
-        proposed = msgspec.structs.replace(proposed, confirms_merges=self._confirms_merges)
+        terms = msgspec.structs.replace(proposed.terms, may_be_slow=self._check.may_be_slow)
+        proposed = msgspec.structs.replace(proposed, terms=terms, confirms_merges=self._confirms_merges)
         return self.others.record(proposed, reconciled)
 
     @property

@@ -13,6 +13,7 @@ from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
+from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.turns.agent_run import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
@@ -131,10 +132,13 @@ def _excess(collected: Collected) -> str:
     return too_many_files([edit.path for edit in collected.edits])
 
 
-def failed_check(command: str, output: str, cause: str, failed_tests: Sequence[str]) -> Objection:
-    message = messages.check_message(command, output, cause)
-    reason = f"the check fails with its edits: {cause}"
-    return Objection(reason, message, check_cause=cause, failed_tests=failed_tests)
+def failed_check(failure: CheckFailure) -> Objection:
+    command, outcome, overdue = failure
+    if overdue:
+        return Objection(overdue, messages.overdue_message(command, outcome.digest, overdue), is_fault=False)
+    message = messages.check_message(command, outcome.digest, outcome.cause)
+    reason = f"the check fails with its edits: {outcome.cause}"
+    return Objection(reason, message, check_cause=outcome.cause, failed_tests=outcome.name_failed_tests())
 
 
 def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:

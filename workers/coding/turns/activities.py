@@ -35,6 +35,10 @@ class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """How often it has repeated the same tool calls, if it is in a loop."""
     fault: str = ""
     """The fault in its last edits, which it is correcting, such as `test_tax fails`."""
+    checks: tuple[str, ...] = ()
+    """The commands that run on its edits after its turn: `prepare`, or those of the check by name."""
+    check_since: int = 0
+    """When that check began, in milliseconds since the epoch."""
 
 
 class Begun(NamedTuple):
@@ -58,7 +62,10 @@ class RedisActivities:
     async def write(self, task_id: str, activity: Activity) -> None:
         """Store the activity of a task's agent. If Redis is unavailable, the update is dropped."""
         activity = msgspec.structs.replace(
-            activity, step=self._redact(activity.step), fault=self._redact(activity.fault)
+            activity,
+            step=self._redact(activity.step),
+            fault=self._redact(activity.fault),
+            checks=tuple(map(self._redact, activity.checks)),
         )
         try:
             await self._redis.set(self._key(task_id), msgspec.msgpack.encode(activity), ex=KEEP_SECONDS)

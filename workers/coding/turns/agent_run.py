@@ -116,6 +116,7 @@ class AgentRun:
     """`Checkpoints.store_if_due`. Called repeatedly while the agent's work could be continued."""
     _loops: LoopGuard = field(default_factory=LoopGuard)
     _fault: str = ""
+    _activity: Activity = field(default_factory=Activity)
     _interrupts: int = 0
     _was_nudged: bool = False
     _reported: ReportedCost = field(default_factory=ReportedCost)
@@ -161,6 +162,11 @@ class AgentRun:
     def usage(self) -> Usage | None:
         """The cost that the proxy has counted. With a subscription, the cost that the program reports."""
         return self.calls.spent or self._reported.usage
+
+    async def show_check(self, commands: tuple[str, ...], since: int) -> None:
+        """Report which commands run on the agent's edits after its turn, and since when."""
+        checking = msgspec.structs.replace(self._activity, waiting="", checks=commands, check_since=since)
+        await self.activities.write(self.task.task_id, checking)
 
     def write_to_home(self, name: str, text: str) -> None:
         with Directory(self.sandbox.home) as home:
@@ -336,7 +342,7 @@ class AgentRun:
         collected = await self.checkout.collect()
         self._loops.edits = {edit.path: edit.after for edit in collected.edits}
         spent = self.calls.spent
-        activity = Activity(
+        self._activity = Activity(
             step=progress.step,
             files=tuple(edit.path for edit in collected.edits[: messages.MAX_LISTED]),
             cost_usd=spent.cost_usd if spent else progress.cost_usd,
@@ -345,7 +351,7 @@ class AgentRun:
             repeats=self._loops.loop.repeats if self._loops.loop else 0,
             fault=self._fault,
         )
-        await self.activities.write(self.task.task_id, activity)
+        await self.activities.write(self.task.task_id, self._activity)
         # Before its first step, a program may not have stored the turn's message in its conversation.
         is_continuable = progress.step or not self.program.preset.session
         if self.checkpoint and is_continuable and not find_full_disk(self.folders):

@@ -57,6 +57,8 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The commands of the check by name, which is empty if there is only one."""
     check_seconds: float = 0.0
     """The measured time of the slowest command; 0: unknown."""
+    durations: dict[str, float] = {}
+    """The preflight's `Checked.durations`."""
     some_tests: tuple[str, ...] = ()
     """Commands that run only some tests, with placeholders in capitals."""
     network: Network = Network.INTERNET

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
@@ -253,6 +254,11 @@ def check_message(command: str, output: str, cause: str) -> str:
     failure = _failure(output, cause)
     verdict = f"With your changes this check fails, and without them it passes: {command}"
     return f"Fix the failure below. {verdict}\n\n{failure}"
+
+
+def overdue_message(command: str, output: str, comparison: str) -> str:
+    question = f"Your change delays the project's check: {command}\n{comparison.capitalize()}."
+    return f"{question}\n{OVERDUE_ADVICE}\n\n{last_lines(output, MAX_OUTPUT_CHARS)}"
 
 
 def _failure(output: str, cause: str) -> str:

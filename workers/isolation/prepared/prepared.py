@@ -66,6 +66,8 @@ class Manifest(msgspec.Struct, frozen=True):
     """Set if the command ran on changes of this workspace. No other one may use the result then."""
     edits: dict[str, str] = {}
     """The `versions` of the files that had not landed. Only a tree that has them may use the result."""
+    seconds: float = 0.0
+    """The time that the command has taken."""
 
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)

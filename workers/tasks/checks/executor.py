@@ -1,6 +1,5 @@
 """Dispatches the tasks of the service role `runner`: to a workspace's gate, or to a sandbox of their own."""
 
-import asyncio
 from dataclasses import dataclass, replace
 
 from typing_extensions import override
@@ -51,17 +50,11 @@ class RunnerTasks(Executor):
 
     async def _preflight(self, task: Task, work: CheckWork, head: WorkspaceView) -> Proposed:
         """Run a preflight. If it has run the gate's own check to its end, its snapshot is green or red."""
-        clock = asyncio.get_running_loop().time
-        begun = clock()
         proposed = await self.sandboxed.check(task, work)
         setup = CheckSetup.of_task(task, work.command, work.check_report)
         is_same = setup == replace(CheckSetup.of_gate(head.base), recheck="")
-        if is_same and isinstance(checked := proposed.result, Checked):
-            snapshot = replace(head, changes=proposed.snapshot)
-            if checked.passed:
-                await self.gate.record_pass(snapshot, max(clock() - begun, checked.seconds))
-            elif checked.is_red:
-                await self.gate.record_failure(snapshot, checked.detail, checked.cause)
+        if is_same and isinstance(checked := proposed.result, Checked) and (checked.passed or checked.is_red):
+            await self.gate.record_preflight(replace(head, changes=proposed.snapshot), checked)
         return proposed
 
     async def _last_check(self, task: Task, work: CheckWork, head: WorkspaceView) -> Proposed:

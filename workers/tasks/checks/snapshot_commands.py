@@ -6,7 +6,7 @@ import os
 import posixpath
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Self
 
@@ -29,6 +29,7 @@ from codeconvoy.workers.tasks.checks.commands.passes import CommandPasses, Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations, outcome_of_prepare
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.tasks.checks.commands.reported_tests import run_tests
+from codeconvoy.workers.tasks.checks.commands.running import RunningCommands
 
 _SIGNALLED = 128
 _PATHS_SHOWN = 3
@@ -77,6 +78,7 @@ class SnapshotCommands:
     job_id: str = ""
     is_fresh: bool = False
     """Commands run as in a fresh clone: `prepare` runs again, and nothing is reused but downloads."""
+    running: RunningCommands = field(default_factory=RunningCommands)
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -90,14 +92,23 @@ class SnapshotCommands:
         setup = self.setup
         if not setup.prepare:
             return None
-        return await self.preparations.get(
-            setup.prepare,
-            tree,
-            directory=setup.directory,
-            log=self.log,
-            inputs=setup.prepare_inputs,
-            fresh=self.is_fresh,
-        )
+        async with self.running.showing("prepare"):
+            return await self.preparations.get(
+                setup.prepare,
+                tree,
+                directory=setup.directory,
+                log=self.log,
+                inputs=setup.prepare_inputs,
+                fresh=self.is_fresh,
+            )
+
+    async def estimate_prepare(self, tree: SnapshotTree) -> float:
+        """Return the seconds that `prepare` took in its latest run; 0 if it need not run on this tree."""
+        setup = self.setup
+        if not setup.prepare:
+            return 0.0
+        estimate = self.preparations.estimate
+        return await asyncio.to_thread(estimate, setup.prepare, tree, setup.directory, setup.prepare_inputs)
 
     async def run(
         self,
@@ -113,7 +124,7 @@ class SnapshotCommands:
         """Run a line of /bin/sh on a prepared snapshot, beside the services, and read the test report.
 
         Args:
-            seconds: the time limit of the command, without `prepare`.
+            seconds: the time limit of the command, without `prepare` and the wait for a core.
             tests: the command fails unless unittest or pytest report a test that has passed.
             stdio: connects the command to the user of `convoy shell`.
             arguments: the command's `"$@"`. They are appended if it does not use them.
@@ -133,7 +144,10 @@ class SnapshotCommands:
                     outcome = await commands._check(command, tree, seconds, part)
                 else:
                     prepared = await commands.prepare(tree)
-                    outcome = await commands._run(command, tree, prepared, seconds, tests, stdio, arguments)
+                    async with nullcontext() if stdio else self._on_core(command):
+                        outcome = await commands._run(
+                            command, tree, prepared, seconds, tests, stdio, arguments
+                        )
             except AgentError as error:
                 outcome = outcome_of_prepare(error)
             except (NoSandbox, ServiceFailed) as error:
@@ -161,8 +175,15 @@ class SnapshotCommands:
                 self.log.note("\n".join(filter(None, (f"$ {command}", passed.output, note))))
                 return passed
         prepared = await part.prepare.get(self, tree)
-        outcome = await self._run(command, tree, prepared, seconds, needs_junit=not part.name)
+        async with self._on_core(part.name or command):
+            outcome = await self._run(command, tree, prepared, seconds, needs_junit=not part.name)
         return await asyncio.to_thread(passes.record, outcome, _name_of(prepared))
+
+    @asynccontextmanager
+    async def _on_core(self, label: str) -> AsyncIterator[None]:
+        waiting = self.running.showing("waits for a free core")
+        async with self.preparations.cores.reserve(waiting), self.running.showing(label):
+            yield
 
     async def _run(
         self,

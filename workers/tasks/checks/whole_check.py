@@ -1,7 +1,6 @@
 """Runs all commands of a check on a tree, side by side, and makes one outcome of theirs."""
 
 import asyncio
-import os
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -9,6 +8,7 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.named_checks import check_commands
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.causes import describe_failed
+from codeconvoy.workers.tasks.checks.commands.cores import count_cores
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest, combine
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end_of
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
@@ -16,14 +16,11 @@ from codeconvoy.workers.tasks.checks.commands.reported_tests import overrule
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
 
-MIN_AT_ONCE = 4
-"""Commands that run side by side even on fewer cores: many of them mostly wait."""
-
 
 async def run_check(
     commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse, *, stops_early: bool = False
 ) -> CommandOutcome:
-    """Run the check of a setup within `seconds`, except for the commands whose pass may be reused.
+    """Run the commands of a check, each within `seconds`, except for those whose pass may be reused.
 
     With `stops_early`, the first failure stops the other commands, so a report may be incomplete.
 
@@ -32,14 +29,13 @@ async def run_check(
     """
     named, prepare = check_commands(commands.setup.check or "true"), SharedPrepare()
     if "" in named:
-        return await commands.run(named[""], tree, seconds, part=CheckPart("", reuse, prepare))
-    slots, clock = asyncio.Semaphore(max(MIN_AT_ONCE, os.cpu_count() or 1)), asyncio.get_running_loop().time
+        outcome = await commands.run(named[""], tree, seconds, part=CheckPart("", reuse, prepare))
+        return replace(outcome, durations=_durations({"": outcome}))
+    slots = asyncio.Semaphore(count_cores())  # they would otherwise reach for a core in any order
 
     async def run(name: str) -> CommandOutcome:
-        queued = clock()
         async with slots:
-            left = max(seconds - (clock() - queued), min(seconds, 1.0))
-            return await commands.run(named[name], tree, left, part=CheckPart(name, reuse, prepare))
+            return await commands.run(named[name], tree, seconds, part=CheckPart(name, reuse, prepare))
 
     def last_duration(name: str) -> float:
         return commands.passes_of(named[name], name, tree).latest_seconds()
@@ -58,7 +54,11 @@ async def run_check(
     # The last failure stands for the whole check, and one that can't start ends a job before it costs money.
     by_start = sorted(ended.items(), key=lambda item: cannot_start(named[item[0]], item[1]))
     whole = _combine(dict(by_start), commands.setup.check_report)
-    return replace(whole, is_incomplete=len(ended) < len(named))
+    return replace(whole, is_incomplete=len(ended) < len(named), durations=_durations(ended))
+
+
+def _durations(ended: Mapping[str, CommandOutcome]) -> dict[str, float]:
+    return {name: outcome.seconds for name, outcome in ended.items() if outcome.failed_prerequisite is None}
 
 
 def cannot_start(command: str, outcome: CommandOutcome) -> bool:

@@ -25,7 +25,7 @@ def gate_changes(job: JobState, before: GateState | None, after: GateState | Non
     elif after.red is None and before.red is not None and after.green != before.green:
         yield f"gate: change {after.green} passes the check"
     for run in after.running:
-        if run not in before.running:
+        if all(run.run_id != known.run_id for known in before.running):
             yield f"gate: {describe_run(job, run)}; {len(after.queue)} queued"
 
 
@@ -36,7 +36,8 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
     green = "not green yet" if gate.green is None else f"green at change {gate.green}"
     yield f"{len(gate.queue)} queued, {green}, {job.tally.failed_checks} sent back"
     for run in gate.running:
-        yield f"{describe_run(job, run)}, for {duration(max(0, now - run.since) / 1000)}"
+        commands = f": {plain(', '.join(run.commands))}" if run.commands else ""
+        yield f"{describe_run(job, run)}, for {duration(max(0, now - run.since) / 1000)}{commands}"
     if gate.red is not None:
         yield describe_red(gate)
     if gate.flaky:

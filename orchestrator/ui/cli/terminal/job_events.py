@@ -90,6 +90,8 @@ def _milestone(goal: GoalView) -> str:
     if goal.state is GoalState.WORKING and not any(task.wait for task in goal.authors):
         is_looping = any(task.activity and task.activity.repeats for task in goal.authors)
         return "looping" if is_looping else f"{_files_edited(goal)} edited"
+    if any(task.state.task.task_id in task.observed.checks for task in goal.authors):
+        return "being checked"  # not again for each command and second
     return cause_of(goal.reason)
 
 

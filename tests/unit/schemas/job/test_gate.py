@@ -86,6 +86,20 @@ def test_a_failed_check_costs_a_round_and_its_author_gets_the_output() -> None:
     world.ended(JobStatus.PARTIAL, "FAILED test_a")
 
 
+def test_the_question_about_an_overdue_check_costs_no_round() -> None:
+    world = started(max_rounds=1)
+    task, _ = world.one(EditWork)
+    world.queues(task)
+    world.answer(task, AnswerKind.SENT_BACK, check_output="...", check_cause="stopped", is_overdue=True)
+    again, work = world.one(EditWork)
+    assert (task.terms.may_be_slow, again.terms.may_be_slow, world.state.tally.failed_checks) == (
+        False,
+        True,
+        0,
+    )
+    assert "keep the change as it is" in work.feedback[-1]
+
+
 @pytest.mark.parametrize(("path", "is_advised"), [("docs/CHANGES.rst", True), ("history.py", False)])
 @pytest.mark.parametrize("is_old", [False, True])
 def test_a_task_that_is_stuck_on_a_changelog_names_the_remedy(

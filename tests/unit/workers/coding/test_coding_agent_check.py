@@ -40,9 +40,9 @@ def test_only_a_failure_of_the_edits_is_reported(
     for path, content in edits.items():
         (checkout.path / path).write_bytes(content)
     commands = SnapshotCommands(Preparations(tmp_path), CheckSetup(check=check, prepare=PREPARE))
-    one = AgentCheck(commands, 10)
-    outcome = asyncio.run(one.failure(checkout.tree, collect(checkout).edits))
-    assert (outcome.cause if outcome else "") == failure
+    agent_check = AgentCheck(commands, 10)
+    blamed = asyncio.run(agent_check.failure(checkout.tree, collect(checkout).edits))
+    assert (blamed.outcome.cause if blamed else "") == failure
 
 
 @pytest.mark.parametrize("fault", ["exit 1", "prepare"])
@@ -71,8 +71,8 @@ def test_without_a_gate_edits_that_only_break_a_new_install_are_reported(tmp_pat
     commands = SnapshotCommands(Preparations(tmp_path), setup, is_fresh=True)
     asyncio.run(commands.prepare(checkout.tree))
     (checkout.path / "bad").write_bytes(b"")
-    outcome = asyncio.run(AgentCheck(commands, 10).failure(checkout.tree, collect(checkout).edits))
-    assert "prepare failed" in outcome.cause
+    blamed = asyncio.run(AgentCheck(commands, 10).failure(checkout.tree, collect(checkout).edits))
+    assert "prepare failed" in blamed.outcome.cause
 
 
 def test_a_failed_service_is_no_evidence_that_the_check_passes_without_the_edits(tmp_path: Path) -> None:

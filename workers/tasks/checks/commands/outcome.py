@@ -1,6 +1,6 @@
 """The result of a command, and of a check that consists of several."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Self
 
@@ -52,6 +52,8 @@ class CommandOutcome:
     """The limits that could not be enforced: `files`, `memory`, `processes`."""
     seconds: float = 0.0
     """The time of the slowest command, including those that were not run again."""
+    durations: dict[str, float] = field(default_factory=dict)
+    """The time of each command of a check that has run, by its name."""
     is_remembered: bool = False
     """No command was run: each has passed before."""
     has_older_pass: bool = False

@@ -30,6 +30,7 @@ from codeconvoy.workers.isolation.sandbox.limits import FOR_PREPARE, PREPARED_ME
 from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.causes import find_cause, shorten
+from codeconvoy.workers.tasks.checks.commands.cores import Cores
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
 
@@ -109,6 +110,7 @@ class Preparations:
         self._cache = PreparedCache(cache / "prepared", megabytes * _MEGABYTE)
         self.passes = cache / "passes"
         """The directory of `CommandPasses`."""
+        self.cores = Cores(cache / "cores")
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
     async def get(
@@ -153,6 +155,14 @@ class Preparations:
                 return prepared
         log.note("[prepare is reused: none of its inputs has changed]")
         return cached
+
+    def estimate(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> float:
+        """Return the seconds of a command's latest run; 0 if a result can be reused. This blocks."""
+        key, selected = self.key(command, tree, directory), select_inputs(command, inputs, directory, tree)
+        if self._find(_Run(command, tree, directory, key, selected, CommandLog())):
+            return 0.0
+        latest = self._cache.find(key, lambda result: result.build is None)
+        return latest.manifest.seconds if latest else 0.0
 
     async def warm_start(
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""
@@ -205,16 +215,17 @@ class Preparations:
             if older is not None:
                 await older.install_downloads(sandbox)
             finder = await sandbox.in_thread(WriteFinder, sandbox.checkout, tree)
-            await self._execute(run, project, is_last)
+            seconds = await self._execute(run, project, is_last)
             await sandbox.in_thread(sandbox.remove_shared_files)
             try:
-                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older)
+                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older, seconds)
             except OSError as error:
                 raise AgentError(
                     f"the result of {run.command!r} can't be stored: {error.strerror}"
                 ) from error
 
-    async def _execute(self, run: _Run, project: ProjectSandbox, is_last: bool) -> None:
+    async def _execute(self, run: _Run, project: ProjectSandbox, is_last: bool) -> float:
+        """Run the command, and return its duration."""
         forwarding = Forwarding(project.sandbox)
         try:
             variables = await forwarding.to_internet(self.policy.refused)
@@ -222,7 +233,7 @@ class Preparations:
         finally:
             await forwarding.close()
         if outcome.has_passed:
-            return
+            return outcome.seconds
         notes = [f"codeconvoy: {note}" for note in (*self.policy.toolchains.problems, *forwarding.failures)]
         for note in notes:
             run.log.note(note)
@@ -235,7 +246,9 @@ class Preparations:
         failure = PrepareFailed(run.command, outcome.exit_code, output)
         raise DownloadFailed(failure.reason, transient) if transient else failure
 
-    def _store(self, run: _Run, root: Path, finder: WriteFinder, older: Prepared | None) -> Prepared:
+    def _store(
+        self, run: _Run, root: Path, finder: WriteFinder, older: Prepared | None, seconds: float
+    ) -> Prepared:
         changed, written = finder.finish()
         paths = [
             *(f"{CHECKOUT}/{path}" for path in written),
@@ -259,6 +272,7 @@ class Preparations:
             has_generated_files=any(os.path.basename(path) != "Cargo.lock" for path in written),
             workspace=run.workspace,
             edits=versions(run.tree, run.tree.edited),
+            seconds=seconds,
         )
         return self._cache.add(run.key, manifest, write)
 

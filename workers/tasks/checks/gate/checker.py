@@ -21,6 +21,7 @@ from codeconvoy.workers.tasks.checks.commands.junit import argument_for
 from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.commands.running import Report, RunningCommands
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
@@ -50,6 +51,8 @@ class CheckRequest:
     """Reuse nothing but downloads."""
     job_id: str = ""
     """The job for which the head is checked. A prefix is checked for the job of its last proposal."""
+    report: Report | None = None
+    """Receives the commands that are running."""
 
 
 class Checker(Protocol):
@@ -91,7 +94,12 @@ class SandboxChecker(Checker):
         tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
         job_id = request.stack.items[request.prefix - 1].entry.job_id if request.prefix else request.job_id
         commands = SnapshotCommands(
-            self.preparations, setup, request.log or CommandLog(), job_id=job_id, is_fresh=request.is_fresh
+            self.preparations,
+            setup,
+            request.log or CommandLog(),
+            job_id=job_id,
+            is_fresh=request.is_fresh,
+            running=RunningCommands(request.report),
         )
         if request.arguments:
             outcome = await commands.run(setup.recheck, tree, request.seconds, arguments=request.arguments)

@@ -6,7 +6,7 @@ it may die at any moment, and two of them may serve one workspace.
 
 import asyncio
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -29,7 +29,7 @@ from codeconvoy.workers.tasks.checks.commands.causes import NAMED_TESTS, describ
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
-from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
+from codeconvoy.workers.tasks.checks.gate.memory import FIRST_BATCH, CheckMemory
 from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.gate.search import (
@@ -46,28 +46,19 @@ from codeconvoy.workers.tasks.checks.gate.stack import Stack
 from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
 from codeconvoy.workers.tasks.run_while import run_while
 
-BATCH_SIZE = 8
-"""The most proposals in a stack, unless more checks than that run at once."""
 MAX_REMEMBERED = 64
 """Workspaces whose runs a worker remembers."""
-
-
 SHARE, MAX_GAP_SECONDS = 0.15, 3.0
 """Proposals belong to one burst if they are at most this share of a check apart, and at most this time."""
 
 
-def burst_wait(queued_at: Iterable[int], now: int, check_seconds: float) -> float:
-    """Return the seconds until a burst is over; 0 if there is none. Times are in milliseconds.
+def burst_wait(last_queued: int, now: int, check_seconds: float) -> float:
+    """Return the seconds until a burst is over. Times are in milliseconds.
 
-    A proposal that comes alone never waits. One that just misses a run would wait for all of it, and then
-    need its own.
+    A proposal that just misses a run would wait for all of it, and then need its own.
     """
     gap = min(SHARE * check_seconds, MAX_GAP_SECONDS)
-    match sorted(queued_at)[-2:]:
-        case [before, last] if (last - before) / 1000 < gap:
-            return min(gap, max(0.0, gap - (now - last) / 1000))  # the author's clock may be ahead
-        case _:
-            return 0.0
+    return min(gap, max(0.0, gap - (now - last_queued) / 1000))  # the author's clock may be ahead
 
 
 class Gate:
@@ -111,14 +102,10 @@ class Gate:
         while True:
             await self._workspaces.catch_up(workspace)
             head, memory = await self._workspaces.view(workspace), self._memories.get(workspace)
-            if head is None or memory is None or not known < len(head.gate.queue) < BATCH_SIZE:
+            if head is None or memory is None or not known < len(head.gate.queue) < memory.batch_size:
                 return head
-            known, entries = len(head.gate.queue), {*memory.stacked, *head.gate.queue}
-            if not (
-                seconds := burst_wait(
-                    (entry.since for entry in entries), self._writer.now(), memory.last_pass
-                )
-            ):
+            known = len(head.gate.queue)
+            if not (seconds := burst_wait(head.gate.queue[-1].since, self._writer.now(), memory.latest)):
                 return head
             await asyncio.sleep(seconds)
 
@@ -158,18 +145,13 @@ class Gate:
             is_remembered=last.is_remembered,
         )
 
-    async def record_pass(self, head: WorkspaceView, seconds: float) -> None:
-        """Record that a snapshot has passed a run outside the gate, which took this long."""
-        if head.name not in self._memories:
-            self._memories[head.name] = CheckMemory(
-                head.base, head.changes, slowest_pass=seconds, last_pass=seconds
-            )
-        await self._record_head(head, CheckRun(CheckOutcome.PASSED))
-
-    async def record_failure(self, head: WorkspaceView, output: str, cause: str) -> None:
-        """Record that a snapshot has failed a run outside the gate."""
-        clean = self._checks.clean
-        await self._record_head(head, CheckRun(CheckOutcome.FAILED, clean(output), cause=clean(cause)))
+    async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
+        """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
+        if (memory := self._memories.get(head.name)) is None or memory.base != head.base:
+            memory = self._memories[head.name] = CheckMemory(head.base, head.changes)
+        memory.measure(checked.seconds, sum(checked.durations.values()))
+        clean, status = self._checks.clean, CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
+        await self._record_head(head, CheckRun(status, clean(checked.detail), cause=clean(checked.cause)))
 
     async def _record_head(self, head: WorkspaceView, run: CheckRun) -> None:
         gate, is_fresh = head.gate, run.is_fresh and run.has_passed
@@ -182,7 +164,8 @@ class Gate:
             await self._checks.write(head.name, checked)
 
     async def _step(self, head: WorkspaceView) -> None:
-        stack, conflicting = await stack_queue(self._files, self._records, head, max(BATCH_SIZE, self._width))
+        size = known.batch_size if (known := self._memories.get(head.name)) else FIRST_BATCH
+        stack, conflicting = await stack_queue(self._files, self._records, head, max(size, self._width))
         await self._write(conflicting)
         if not (stack := await self._within_quotas(stack)).items:
             return
@@ -200,6 +183,7 @@ class Gate:
                     stack = await self._within_quotas(stack, size)
                     if len(stack.items) >= size:
                         await self._land(stack, memory, size, basis)
+                        memory.note_landing(size)
                         return
                     if not stack.items:
                         return
@@ -257,6 +241,7 @@ class Gate:
                 prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
                 for prefix in range(1, len(stack.items) + 1)
             },
+            may_be_slow=stack.items[0].proposed.terms.may_be_slow,
         )
 
     async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:
@@ -270,10 +255,13 @@ class Gate:
         # The runs for blame may differ only in the change: if one has installed, all do.
         failures = (run for runs in memory.runs.values() for run in latest_failures(runs))
         is_fresh = _settings(stack.head).fresh_check or any(run.has_prepared for run in failures)
+        may_be_slow = stack.items[0].proposed.terms.may_be_slow
 
         async def run(prefix: int) -> None:
-            seconds, begun = memory.time_limit(prefix, limit), clock()
+            seconds, begun = memory.time_limit(prefix, limit, may_be_slow=may_be_slow), clock()
             request = CheckRequest(stack, prefix, seconds, move.tests, arguments=arguments, is_fresh=is_fresh)
+            if arguments and prefix != 1:  # it only guides the search, and blames nobody
+                request = replace(request, is_fresh=False)
             if prefix:
                 request = replace(request, reuse=Reuse.SAME_TREE, stops_early=not is_red)
             else:  # the head is run for blame, so no earlier pass counts
@@ -282,7 +270,8 @@ class Gate:
             is_cut_short = ended.timed_out and seconds < limit
             # Once this prefix is the head, an older pass must not count as a run after the failure.
             place = 0 if ended.has_passed and ended.has_older_pass else order
-            memory.add(prefix, replace(ended, is_cut_short=is_cut_short, order=place), clock() - begun)
+            ended = replace(ended, is_cut_short=is_cut_short, order=place, proposals=prefix)
+            memory.add(prefix, ended, clock() - begun)
 
         async def run_all() -> bool:
             # If one can't run, the others still end: their results are remembered for the next try.
@@ -317,8 +306,9 @@ class Gate:
             head=head.changes,
             proposal=entry.proposal,
             output=output,
-            cause=self._checks.clean(cause),
+            cause=self._checks.clean(blame.overdue or cause),
             failed_tests=FailedTests.of(named, self._checks.clean),
+            is_overdue=bool(blame.overdue),
         )
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)

@@ -11,13 +11,14 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.schemas.workspace.state import Base, QueueEntry
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.checks.gate.search import FLAKY_FAILURES, CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
+from codeconvoy.workers.tasks.checks.time_limits import overdue_after
 
-HANG_FACTOR, MIN_HANG_SECONDS = 5, 60.0
-"""A run of several proposals is stopped after this multiple of the slowest pass, but not before this time."""
+MIN_BATCH, FIRST_BATCH, MAX_BATCH = 4, 16, 64
+"""The bounds of a stack's size, and the size at the start."""
 
 
 @dataclass(slots=True)
@@ -33,12 +34,12 @@ class CheckMemory:
     """The runs on each tree, by its fingerprint."""
     moves: int = 0
     """The number of times that runs were started."""
-    slowest_pass: float | None = None
-    """The duration of the slowest whole run that has passed, in seconds."""
-    last_pass: float = 0.0
+    slowest: float | None = None
+    """The duration of the slowest whole run that has ended by itself, in seconds."""
+    latest: float = 0.0
     """The duration of the latest one."""
-    stacked: tuple[QueueEntry, ...] = ()
-    """The proposals of the latest stack."""
+    batch_size: int = FIRST_BATCH
+    """The most proposals in the next stack. The larger a stack that fails, the longer the search in it."""
 
     def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
         """Follow the head through the changes that have landed, and forget trees outside the new stack."""
@@ -47,7 +48,6 @@ class CheckMemory:
             # A commit may also bring files that no change lists.
             tree ^= _difference(change.files) ^ (_hash(change.commit) if change.commit else 0)
         self.head, self.trees = stack.head.changes, [tree]
-        self.stacked = tuple(item.entry for item in stack.items)
         for item in stack.items:
             self.trees.append(self.trees[-1] ^ _difference(item.changed))
         self.runs = {tree: self.runs.get(tree, []) for tree in self.trees}
@@ -70,19 +70,29 @@ class CheckMemory:
 
     def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
         self.runs_on(prefix).append(run)
-        if run.has_passed and not run.tests:
-            self.slowest_pass = max(seconds, run.seconds, self.slowest_pass or 0.0)
-            self.last_pass = run.seconds
+        if run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED) and not run.tests:
+            self.measure(run.seconds, seconds)
+
+    def measure(self, seconds: float, total: float) -> None:
+        """Note the duration of a run's slowest command, and that of all of the run."""
+        self.slowest, self.latest = max(seconds, total, self.slowest or 0.0), seconds
+
+    def note_landing(self, size: int) -> None:
+        """Let the next stack grow if all of this one lands."""
+        if size == len(self.trees) - 1:
+            self.batch_size = min(MAX_BATCH, 2 * self.batch_size)
 
     def reject_first(self) -> None:
         """Note that the first proposal is sent back. If it comes again unchanged, it gets new runs."""
         self.runs = {self.trees[0]: [run for run in self.runs_on(0) if not run.tests][-FLAKY_FAILURES:]}
+        self.batch_size = max(MIN_BATCH, min(self.batch_size, FIRST_BATCH) // 2)
 
-    def time_limit(self, prefix: int, seconds: float) -> float:
-        """Return the time limit of a run. Only the last run of a search waits all `seconds`."""
-        if prefix <= 1 or self.slowest_pass is None:
+    def time_limit(self, prefix: int, seconds: float, *, may_be_slow: bool) -> float:
+        """Return the time limit of a run. The first proposal gets all `seconds` only in a second try."""
+        is_second_try = may_be_slow or any(run.is_cut_short for run in self.runs_on(prefix))
+        if prefix == 0 or (prefix == 1 and is_second_try) or self.slowest is None:
             return seconds
-        return min(seconds, max(MIN_HANG_SECONDS, HANG_FACTOR * self.slowest_pass))
+        return min(seconds, overdue_after(self.slowest))
 
 
 def _difference(files: Iterable[Changed]) -> int:

@@ -4,10 +4,11 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
-from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome, GateRecord
+from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome, CheckProgress, GateRecord
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.tasks.checks.gate.checker import Checker, CheckRequest
@@ -43,17 +44,25 @@ class RecordedChecks:
         started, run = clock(), CheckRun(CheckOutcome.CANCELLED)
         try:
             await self.write(head.name, begun)
-            run = await self.checker.run(request)
+            run = await self.checker.run(
+                replace(request, report=partial(self._report, head.name, begun.run_id))
+            )
             run = replace(
                 run, output=self.clean(run.output), cause=self.clean(run.cause), tests=request.tests
             )
             return run
         finally:
-            try:
-                async with asyncio.timeout(WRITE_SECONDS):
-                    await self.write(head.name, self._ended(begun, run, earlier, clock() - started))
-            except (*OUTAGE_ERRORS, TimeoutError) as error:  # the run's result still counts
-                logger.warning("the end of a check of workspace %s was not recorded: %r", head.name, error)
+            await self._try_to_write(head.name, self._ended(begun, run, earlier, clock() - started))
+
+    async def _report(self, workspace: str, run_id: str, commands: tuple[str, ...]) -> None:
+        await self._try_to_write(workspace, CheckProgress(run_id=run_id, commands=self.test_names(commands)))
+
+    async def _try_to_write(self, workspace: str, record: CheckProgress | CheckEnded) -> None:
+        try:
+            async with asyncio.timeout(WRITE_SECONDS):
+                await self.write(workspace, record)
+        except (*OUTAGE_ERRORS, TimeoutError) as error:  # the run's result still counts
+            logger.warning("a run of the check of workspace %s was not recorded: %r", workspace, error)
 
     async def write(self, workspace: str, record: GateRecord) -> None:
         await self.writer.append(self.writer.ownerless(workspace, "", record))

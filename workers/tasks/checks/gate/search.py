@@ -13,6 +13,7 @@ from codeconvoy.schemas.gate_records import Basis, CheckOutcome
 from codeconvoy.workers.tasks.checks.blame import Blame, Observation, assign_blame
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.gate.regressions import Regressions, find_regressions
+from codeconvoy.workers.tasks.checks.time_limits import describe_overdue, is_overdue
 
 FAILURES, FLAKY_FAILURES = 2, 4
 """Failed runs before a head is red or a proposal is blamed: normally, and once the check has been flaky."""
@@ -27,11 +28,13 @@ class CheckRun(CommandOutcome):
     tests: tuple[str, ...] = ()
     """The tests to which the run was limited; empty: it was the whole check."""
     is_cut_short: bool = False
-    """The run was stopped before the gate's time limit, because it took far longer than those that pass."""
+    """The run was stopped before the gate's time limit, because it took far longer than the others."""
     arguments: Mapping[str, str] = field(default_factory=dict)
     """The argument of `recheck` for each failed test; empty if the test can't be named."""
     order: int = 0
     """A run with a higher number has begun after this one had ended."""
+    proposals: int = 0
+    """The number that were stacked on the head for it. Some of them may have landed since."""
 
     @property
     def failed_tests(self) -> frozenset[str]:
@@ -55,13 +58,15 @@ class Evidence:
     """The head is inside a batch, so it may be red only because the rest of that batch is missing."""
     deleted: Mapping[int, Collection[str]] = field(default_factory=dict)
     """The paths that each prefix deletes."""
+    may_be_slow: bool = False
+    """The first proposal's `Terms.may_be_slow`."""
 
     @property
     def size(self) -> int:
         return len(self.runs) - 1
 
     def whole_runs(self, prefix: int) -> list[CheckRun]:
-        """Return the runs of the whole check. The head and a single proposal get the full time limit."""
+        """Return the runs of the whole check. A single proposal fails only by the full time limit."""
         return [run for run in self.runs[prefix] if not (run.tests or (run.is_cut_short and prefix <= 1))]
 
     def regressions(self, prefix: int, run: CheckRun) -> Regressions:
@@ -97,6 +102,8 @@ class BlameFirst:
     regressions: Regressions = field(default_factory=Regressions)
     is_unproven: bool = False
     """The proposal is not at fault, but it must not land unchecked, and the head is red."""
+    overdue: str = ""
+    """Set if the run has not failed, but was cut short. It compares the durations."""
 
 
 def latest_failures(runs: Sequence[CheckRun]) -> list[CheckRun]:
@@ -115,10 +122,12 @@ def judge_head(evidence: Evidence) -> bool | None:
 
 def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
     runs = [(prefix, run) for prefix in range(1, evidence.size + 1) for run in evidence.whole_runs(prefix)]
-    if not runs:
-        return RunChecks((*_spread(0, evidence.size, evidence.width - 1), evidence.size))
     if passed := [prefix for prefix, run in runs if run.has_passed]:
         return LandBatch(passed[-1])
+    if (alone := [run for run in evidence.runs[1] if not run.tests]) and alone[-1].is_cut_short:
+        return _on_cut_short(evidence, alone[-1])
+    if not runs:
+        return RunChecks((*_spread(0, evidence.size, evidence.width - 1), evidence.size))
     is_green, head = judge_head(evidence), evidence.whole_runs(0)
     if is_green:
         return _find_culprit(evidence, runs[0][0])
@@ -130,6 +139,17 @@ def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
     if no_worse := [prefix for prefix, run in runs if _is_no_worse(evidence, prefix, run)]:
         return LandBatch(no_worse[-1], Basis.NO_NEW_FAILURES)
     return _find_culprit(evidence, runs[0][0])
+
+
+def _on_cut_short(evidence: Evidence, stopped: CheckRun) -> RunChecks | BlameFirst:
+    """Ask the first proposal's author if the head is much quicker. Otherwise give it the full time limit."""
+    if evidence.may_be_slow:
+        return RunChecks((1,))
+    if not (head := evidence.whole_runs(0)) or head[-1].order < stopped.order:
+        return RunChecks((0,))
+    if is_overdue(stopped, head[-1]):
+        return BlameFirst(stopped, overdue=describe_overdue(stopped, head[-1]))
+    return RunChecks((1,))
 
 
 def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
@@ -208,7 +228,11 @@ def _prove(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | Blame
         for prefix, names in before
     ):
         return RunChecks((1,) if tests else (0,))
-    return BlameFirst(failures[-1], regressions) if is_steady or not evidence.is_flaky else RunChecks((1,))
+    # If a stack fails by chance, all of its parts pass, and the search always ends at its last proposal.
+    may_be_chance = not tests and len(before) == 1 and len(alone) == FAILURES and alone[0].proposals > 1
+    if may_be_chance or (evidence.is_flaky and not is_steady):
+        return RunChecks((1,))
+    return BlameFirst(failures[-1], regressions)
 
 
 def _spread(low: int, high: int, count: int) -> tuple[int, ...]:

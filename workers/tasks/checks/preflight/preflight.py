@@ -65,7 +65,7 @@ async def run_preflight(
     warnings = "".join(
         f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems
     )
-    checked = replace(verdict, reason=verdict.reason + warnings, remedy=remedy)
+    checked = replace(verdict, reason=verdict.reason + warnings, remedy=remedy, durations=outcome.durations)
     return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
 
 

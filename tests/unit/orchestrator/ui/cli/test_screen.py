@@ -17,10 +17,15 @@ from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.waiting import Observations
+from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_facts import StopRequested
 from codeconvoy.schemas.results import Asked
+from codeconvoy.schemas.workspace.state import GateState, RunningCheck
+from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.rounds.judgement import failed_check
 from codeconvoy.workers.coding.turns.activities import Activity
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.support.samples.screens import (
     RATES,
     five_goals,
@@ -66,9 +71,26 @@ def test_the_chosen_goal_is_marked_and_never_left_out():
 
 def test_a_goal_shows_its_failed_check_while_its_agent_mends_it():
     world, (rename,) = started("Rename TAX")
-    fault = failed_check("pytest", "E", "1 failed", ["t.py::test_invoice"]).phrase
+    outcome = CommandOutcome(CheckOutcome.FAILED, "FAILED t.py::test_invoice", cause="1 failed")
+    fault = failed_check(CheckFailure("pytest", outcome)).phrase
     view = view_of(world, **{rename.task_id: Activity(step="Read a.py", fault=fault)})
     assert "◐ Rename TAX  sent back: test_invoice fails" in lines_of(view, 80)[1]
+
+
+def test_a_goal_shows_which_check_runs_and_for_how_long():
+    world, (rename, paging) = started("Rename TAX", "Add paging")
+    world.queues(paging)
+    run = RunningCheck(run_id="r", head=0, tasks=(paging.task_id,), since=1_000, commands=("api", "web"))
+    activities = {rename.task_id: Activity(fault="old", checks=("lint",), check_since=88_000)}
+    views = [
+        JobView(world.state, Observations(activities, GateState(running=(run,)), now=now))
+        for now in (91_000, 92_000)
+    ]
+    assert [goal.reason for goal in goals_of(views[0])] == [
+        "being checked for 3 s: lint",
+        "being checked for 1 min 30 s: api, web",
+    ]
+    assert not list(everyday_events(*views)), "a pipe gets no line for each second"
 
 
 def test_a_stopped_task_asks_no_more():

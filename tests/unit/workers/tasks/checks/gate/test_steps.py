@@ -25,7 +25,7 @@ from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
 from codeconvoy.workers.tasks.task_handler import MAX_QUEUED
 from tests.support.extended import sampled
 from tests.support.fakes.workspaces import NAME
-from tests.support.worlds.gate_world import LIMIT_SECONDS, GateWorld, report_of, runner_with
+from tests.support.worlds.gate_world import GateWorld, report_of, runner_with
 from tests.support.worlds.task_world import a_task
 
 LINES = b"".join(b"line %d\n" % number for number in range(10))
@@ -49,12 +49,31 @@ def batch_of(world: GateWorld) -> list[ProposalRecord]:
     return stack.batch(len(stack.items), Basis.PASSED)
 
 
-def test_sound_changes_land_eight_to_a_run() -> None:
-    world = fill(GateWorld({"a": b""}), 16)
+def test_batches_grow_while_they_pass() -> None:
+    world = fill(GateWorld({"a": b""}), 48)
     assert world.snapshot == 0
     world.drain()
-    assert (world.snapshot, world.state.green, world.state.runs, world.state.running) == (16, 16, 2, ())
+    assert (world.snapshot, world.state.green, world.state.runs, world.state.running) == (48, 48, 2, ())
     assert not world.log.stored
+
+
+def test_the_workspace_shows_the_commands_of_the_running_check() -> None:
+    world, shown = fill(GateWorld({"a": b""}), 1), []
+
+    async def report(request: CheckRequest) -> None:
+        for commands in (("prepare",), ("lint", "api")):
+            await request.report(commands)
+            shown.extend(run.commands for run in world.state.running)
+
+    world.interfere = report
+    world.drain()
+    assert shown == [("prepare",), ("lint", "api")]
+
+
+def test_the_batch_after_a_culprit_is_smaller() -> None:
+    world = fill(GateWorld({"a": b""}), 25, 0)
+    world.drain()
+    assert [request.prefix for request in world.requests[-2:]] == [8, 16]
 
 
 @pytest.mark.parametrize("has_report", [False, True])
@@ -249,30 +268,18 @@ def test_a_test_that_always_fails_when_run_alone_blames_nobody() -> None:
 
 @pytest.mark.parametrize("phase", range(5))
 def test_a_check_that_fails_every_fifth_time_blames_nobody(phase: int) -> None:
-    world = fill(GateWorld({"a": b""}), 40)
+    world = GateWorld({"a": b""})
 
     async def flake(request: CheckRequest) -> CheckRun | None:
         return FAILURE if len(world.requests) % 5 == phase else None
 
     world.interfere = flake
-    world.drain()
+    for wave, size in enumerate((16, 8, 4, 2, 1, 9)):
+        for number in range(size):
+            world.queue(name := f"t{wave}.{number}", {name: b"fine"})
+        world.drain()
     assert (world.blamed(), world.state.green) == (set(), 40)
     assert world.state.flaky
-
-
-def test_only_the_last_run_of_a_hanging_change_gets_the_whole_time_limit() -> None:
-    world = fill(GateWorld({"a": b""}), 16)
-    limits: list[float] = []
-
-    async def hang(request: CheckRequest) -> CheckRun | None:
-        if "f9" not in request.stack.edited(request.prefix):
-            return None
-        limits.append(request.seconds)
-        return CheckRun(CheckOutcome.TIMED_OUT, "stopped")
-
-    world.interfere = hang
-    world.drain()
-    assert (world.blamed(), limits) == ({"t9"}, [60, 60, 60, LIMIT_SECONDS])
 
 
 @pytest.mark.parametrize("has_report", [False, True])
@@ -446,4 +453,4 @@ def test_no_new_task_begins_while_its_job_fills_the_queue() -> None:
         await new
 
     asyncio.run(work())
-    assert queued_at_start == {"repair": MAX_QUEUED, "other": MAX_QUEUED, "new": MAX_QUEUED - 8}
+    assert queued_at_start == {"repair": MAX_QUEUED, "other": MAX_QUEUED, "new": MAX_QUEUED - 16}

@@ -1,0 +1,118 @@
+"""Measured durations decide which commands run after a turn, and when one is stopped."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from tests.support.worlds.checkout_world import CheckoutWorld, collect
+
+LIMIT, FOREVER = 600, 9_999
+
+
+class Turn:
+    """An agent's edit. Each command is two numbers: its seconds without the edit, and with it."""
+
+    def __init__(self, tmp_path):
+        self.checkout = CheckoutWorld(tmp_path, {"a.py": b"x = 1\n"}).open()
+        (self.checkout.path / "a.py").write_bytes(b"x = 2\n")
+        self.preparations, self.runs = Preparations(tmp_path), []
+
+    def check(self, check, durations, is_gated=True, **setup):
+        runs = self.runs
+
+        class Timed(SnapshotCommands):
+            async def run(self, command, tree, seconds, **options):
+                needed = int(command.split()[bool(tree.edited)])
+                runs.append((command, min(needed, seconds)))
+                status = CheckOutcome.TIMED_OUT if needed > seconds else CheckOutcome.PASSED
+                return CommandOutcome(status, exit_code=int(needed > seconds), seconds=min(needed, seconds))
+
+        commands = Timed(self.preparations, CheckSetup(check=check, **setup))
+        return AgentCheck(commands, LIMIT, is_gated=is_gated, durations=durations)
+
+    def end(self, check):
+        return asyncio.run(check.failure(self.checkout.tree, collect(self.checkout).edits))
+
+
+@pytest.fixture
+def turn(tmp_path):
+    return Turn(tmp_path)
+
+
+@pytest.mark.parametrize(("is_gated", "commands"), [(True, {"1 1"}), (False, {"1 1", "30 30"})])
+def test_a_slow_command_is_left_to_the_gate_if_there_is_one(turn, is_gated, commands):
+    check = turn.check({"lint": "1 1", "test": "30 30"}, {"lint": 1, "test": 30}, is_gated)
+    assert turn.end(check) is None
+    assert {command for command, _ in turn.runs} == commands
+
+
+def test_the_report_of_a_command_that_is_left_out_is_not_missed(turn):
+    check = turn.check({"lint": "1 1", "test": "30 30"}, {"test": 30}, check_report="junit.xml")
+    assert (turn.end(check), turn.runs) == (None, [("1 1", 1)])
+
+
+@pytest.mark.parametrize(("command", "runs"), [("30 30", 1), ("1 30", 1), ("300 300", 2)])
+def test_a_command_that_turns_out_to_be_slow_is_not_run_for_the_next_agent(turn, command, runs):
+    durations = {}
+    for _ in range(3):
+        assert turn.end(turn.check(command, durations)) is None
+    assert len(turn.runs) == runs
+
+
+@pytest.mark.parametrize("is_gated", [False, True])
+def test_the_agent_hears_of_a_hang_after_two_minutes(turn, is_gated):
+    failure = turn.end(turn.check(f"1 {FOREVER}", {"": 1}, is_gated))
+    assert failure.overdue == "the check was stopped after 120 s; without this change it takes 1 s"
+    assert [seconds for _, seconds in turn.runs] == [120, 1]
+
+
+@pytest.mark.parametrize(("seconds", "is_blamed"), [(300, False), (FOREVER, True)])
+def test_an_agent_that_keeps_its_edits_gets_the_whole_time_limit(turn, seconds, is_blamed):
+    check = turn.check(f"1 {seconds}", {"": 1})
+    assert turn.end(check).overdue
+    failure = turn.end(check)
+    assert (bool(failure), turn.runs[-1][1]) == (is_blamed, min(seconds, LIMIT))
+    assert not (failure and failure.overdue)
+
+
+def test_without_a_gate_a_check_that_is_slower_than_measured_still_runs_to_its_end(turn):
+    assert turn.end(turn.check("200 210", {"": 1}, is_gated=False)) is None
+    assert turn.runs[-1][1] == 210
+
+
+@pytest.mark.sandbox
+@pytest.mark.parametrize(("inputs", "runs"), [(("a.py",), 0), (("package.json",), 1)])
+def test_a_slow_prepare_that_would_run_again_is_left_to_the_gate(turn, monkeypatch, inputs, runs):
+    monkeypatch.setattr("codeconvoy.workers.coding.rounds.agent_check.QUICK_SECONDS", 1e-9)
+    check = turn.check("0 0", {}, prepare="true", prepare_inputs=inputs)
+    asyncio.run(check.commands.prepare(turn.checkout.tree))
+    assert (turn.end(check), len(turn.runs)) == (None, runs)
+
+
+@pytest.mark.sandbox
+def test_the_running_command_is_shown_by_its_name(turn):
+    edits = collect(turn.checkout).edits
+
+    async def watch():
+        shown = asyncio.Queue()
+
+        async def show(commands, since):
+            shown.put_nowait(commands)
+
+        commands = SnapshotCommands(turn.preparations, CheckSetup(check={"lint": "true", "api": "sleep 999"}))
+        check = replace(turn.check("", {}), commands=commands, show=show)
+        running = asyncio.create_task(check.failure(turn.checkout.tree, edits))
+        async with asyncio.timeout(60):
+            while await shown.get() != ("api",):
+                pass
+        check.durations["api"] = 30  # as if another agent's run had just ended
+        return await running
+
+    assert asyncio.run(watch()) is None

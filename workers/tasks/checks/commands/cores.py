@@ -1,0 +1,55 @@
+"""Lets no more commands of checks run on a machine than it has cores.
+
+Each core is a lock file in the cache, so all workers of the machine share them, and a worker that dies
+leaves none locked.
+"""
+
+import asyncio
+import fcntl
+import logging
+import os
+import weakref
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+
+POLL_SECONDS = 0.05
+
+logger = logging.getLogger(__name__)
+
+
+def count_cores() -> int:
+    return len(os.sched_getaffinity(0))
+
+
+class Cores:
+    """The cores of this machine."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._queues = weakref.WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock]()
+
+    @asynccontextmanager
+    async def reserve(self, waiting: AbstractAsyncContextManager[object]) -> AsyncIterator[None]:
+        """Hold a core. If none is free, wait for one inside `waiting`, in the order of the calls."""
+        queue = self._queues.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+        with ExitStack() as held:
+            if queue.locked() or not self._try_to_lock(held):
+                async with waiting, queue:
+                    while not self._try_to_lock(held):  # noqa: ASYNC110 (another process frees it)
+                        await asyncio.sleep(POLL_SECONDS)
+            yield
+
+    def _try_to_lock(self, held: ExitStack) -> bool:
+        try:
+            self._directory.mkdir(parents=True, exist_ok=True)
+            for core in sorted(os.sched_getaffinity(0)):
+                with ExitStack() as opened, suppress(BlockingIOError):
+                    file = opened.enter_context((self._directory / str(core)).open("a"))
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    held.enter_context(opened.pop_all())
+                    return True
+        except OSError as error:  # a check that is slowed down is better than none
+            logger.warning("running a check without a reserved core: %s", error)
+            return True
+        return False

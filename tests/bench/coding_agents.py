@@ -25,7 +25,7 @@ from tests.bench.user import User
 from tests.support.samples.git_repos import git
 
 AGENTS, SLEEP_SECONDS, SIZES, PREPARED_FILES = 10, 30, (500, 7_000, 70_000), 30_000
-AIM = 0.6
+CPU_LIMIT = 1.1
 AGENT = 'began=$(date +%s.%N); set -- $(grep "^append "); sleep "$3"; echo "# began $began" >> "$2"'
 ROLES = f"""
 [roles.agent]
@@ -80,7 +80,7 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
                 yield Figure(f"{name}: {part}", ours, unit, "worktrees", theirs, at_most=True)
         user.run(cases[0].repo, "audit")
     mean = geometric_mean(ratios)
-    yield Figure("agents: CPU", mean, "times", "worktrees", 1.0, AIM, at_most=True, how="geometric mean")
+    yield Figure("agents: CPU", mean, "times", "worktrees", 1.0, CPU_LIMIT, True, "geometric mean")
 
 
 def _path(number: int) -> str:

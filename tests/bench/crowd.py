@@ -17,14 +17,16 @@ import psutil
 
 from tests.bench.coding_agents import generate
 from tests.bench.figures import Figure, Wrong
-from tests.bench.gate import RunCounter
 from tests.bench.testbed import BenchTestbed, descendants_cpu
+from tests.bench.timeline import Timeline
 from tests.bench.user import User
 from tests.support.samples.git_repos import git
 
 AGENTS, FILES, FILES_A_FOLDER, START_SECONDS = 100, 6_900, 3, 300
 DEFAULT_DESCRIPTORS, DEFAULT_INSTANCES = 1_024, 128
-AGENT = 'set -- $(grep "^append "); echo > "$3/runs"; flock -s "$3/lock" echo "# appended" >> "$2"'
+AGENT = (
+    'set -- $(grep "^append "); echo "agent $2 0" > "$3/pipe"; flock -s "$3/lock" echo "# appended" >> "$2"'
+)
 
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
@@ -46,13 +48,13 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     testbed.services.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
     resource.setrlimit(resource.RLIMIT_NOFILE, (DEFAULT_DESCRIPTORS, limits[1]))
-    with closing(RunCounter(user, shown)) as begun, user.fleet("agent") as up, ThreadPoolExecutor() as pool:
+    with closing(Timeline(user, shown)) as begun, user.fleet("agent") as up, ThreadPoolExecutor() as pool:
         cpu, began, working = descendants_cpu(), time.monotonic(), 0
         with (shown / "lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             job = pool.submit(user.run, repo, "run", "--agent", "agent", "--workspace", "crowd", *goals)
             while working < agents and time.monotonic() < began + START_SECONDS and wait([job], 0.2).not_done:
-                working += begun.take()
+                working = len(begun.runs("agent"))
             seconds, (instances, watches) = time.monotonic() - began, _inotify_use(up)
         job.result()
         cpu = descendants_cpu() - cpu

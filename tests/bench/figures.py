@@ -103,7 +103,7 @@ def _cells(figure: Figure) -> Iterable[str]:
     yield "" if figure.baseline is None else _number(figure.baseline)
     yield figure.baseline_name
     yield "" if figure.ratio is None else f"{figure.ratio:.3f}"
-    yield "" if figure.target is None else f"{'≤' if figure.at_most else '≥'} {figure.target:g}"
+    yield "" if figure.target is None else f"{'≤' if figure.at_most else '≥'} {figure.target:.3g}"
     yield "" if figure.met is None else "yes" if figure.met else "[bold]no[/bold]"
 
 

@@ -1,145 +1,208 @@
-"""The gate beside a serial merge queue, with the same agents and the same check, which sleeps.
+"""How often a slow check runs, and how long goals wait for it beside a serial merge queue.
 
-In both, all agents start together and check their own work side by side; then one runner checks what lands.
-The serial queue is plain git without a sandbox. The gate's time is that of all of `convoy run`. The check
-itself counts its runs, so the preflight and the run after each agent's turn are included.
+Each case begins with `convoy init` in a new repository, and its agents don't run the check. The check reports
+each of its runs itself, so those of `convoy init`, of the preflight and those that are killed all count. The
+timeline of the runs goes to the progress output.
+
+The full size uses a real suite. Any smaller one uses a generated project whose check sleeps for its share of
+that time, and has all goals and tasks. Only scale 0 has fewer.
 """
 
 import json
-import os
+import random
 import subprocess
 import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
+from dataclasses import dataclass, replace
 from pathlib import Path
-from threading import Lock
 
+from codeconvoy.workers.ecosystems.project import REPORT_FILE
+from codeconvoy.workers.tasks.checks.finder.task_split import MIN_SIZE
 from tests.bench.figures import Figure, Wrong
-from tests.bench.testbed import BenchTestbed
-from tests.bench.user import User
-from tests.support.agents import tickets
+from tests.bench.real_projects import SLOW_SUITE, Project
+from tests.bench.testbed import BenchTestbed, descendants_cpu
+from tests.bench.timeline import DONE, Run, Timeline
+from tests.bench.user import COMMAND_SECONDS, User
 from tests.support.samples.git_repos import commit, git, repository
 
-AGENTS, CHECK_SECONDS, PAIRS = 30, 10, 2
-RUNS_FOR_ONE, RUNS_FOR_EACH = 2, 1.2
+GOALS, TASKS, AGENTS, CHECK_SECONDS, SEED = 30, 100, 30, 33, 1
+SPREAD = 5
+"""An agent works for a random time of up to this many durations of the check."""
+TODO = "BENCH_TODO"
+# An agent whose test is there already has been sent back, and mends it at once.
+GOAL_AGENT = f"""set -- $(grep -o 'Add test_[0-9]* in [0-9.]* s, asserting [A-Za-z]*' | head -n 1)
+if [ -e "tests/$2.py" ]; then claim=True; else claim=$7; sleep "$4"; fi
+echo "def test_it(): assert $claim  # {DONE}" > "tests/$2.py"
+"""
+CAMPAIGN_AGENT = rf"""set -- $(sed -n 's/^- \(tests[^:]*\):.*/\1/p' | sort -u)
+sleep "$(head -n 1 "$1")"
+sed -i s/{TODO}/{DONE}/ "$@"
+"""
+GENERATED_SUITE = f"""if [ $# = 1 ]; then sleep "$1"; set -- tests/test_*.py; else shift; fi
+{{
+    echo '<testsuite>'
+    for test; do
+        failure=; grep -qs False "$test" && failure='<failure/>' && echo "$test has failed" >&2
+        echo "<testcase name='$test'>$failure</testcase>"
+    done
+    echo '</testsuite>'
+}} > {REPORT_FILE}
+! grep -q '<failure' {REPORT_FILE}
+"""
+"""Its arguments are the seconds of a whole run, and the tests to run in place of all."""
 
 
-class RunCounter:
-    """A pipe that a user's sandboxes see, and to which each run of a check writes a byte."""
+@dataclass(frozen=True, slots=True)
+class Measured:
+    """What a job has cost."""
 
-    def __init__(self, user: User, directory: Path) -> None:
-        directory.mkdir()
-        os.mkfifo(pipe := directory / "runs")
-        pipe.chmod(0o666)
-        self._pipe, self._path = os.open(pipe, os.O_RDWR | os.O_NONBLOCK), pipe
-        user.environment["CONVOY_SANDBOX_PATHS"] = str(directory)
-
-    def counted(self, check: str) -> str:
-        """Return a check that counts its runs."""
-        return f"echo > {self._path}; {check}"
-
-    def take(self) -> int:
-        """Return the runs since the last call."""
-        os.write(self._pipe, b"\n")  # an empty pipe can't be read
-        return len(os.read(self._pipe, 2**16)) - 1
-
-    def close(self) -> None:
-        os.close(self._pipe)
+    whole_runs: int
+    rechecks: int
+    agents_ends: list[float]
+    end: float
+    """When the command has ended, on the clock of `agents_ends`."""
+    check_seconds: float
+    """The least of two plain runs, before and after the job."""
+    how: str
 
 
-def measure_runs(testbed: BenchTestbed) -> Iterator[Figure]:
-    """Count all runs of the check for one sound goal after `convoy init`, and for many."""
-    agents, check = testbed.count(AGENTS, 2), tickets.check(testbed.count(CHECK_SECONDS, 0))
-    directory = testbed.directory / "runs"
-    user = User(directory, tickets.role(agents))
-    with closing(RunCounter(user, directory / "counter")) as counter, user.fleet(tickets.ROLE):
-        one = repository(directory / "one", tickets.FILES)
-        user.run(one, "init", "--agent", tickets.ROLE, "--check", counter.counted(check))
-        _, runs = _gated(user, one, [tickets.goal("t")], check, counter)
-        how = "including `convoy init` and the preflight"
-        yield Figure("runs of the check, 1 goal", runs, "", "goals", 1, RUNS_FOR_ONE, at_most=True, how=how)
-        goals = [tickets.goal(f"t{n}") for n in range(agents)]
-        _, runs = _gated(user, repository(directory / "many", tickets.FILES), goals, check, counter)
-        yield Figure(
-            f"runs of the check, {agents} goals", runs, "", "goals", agents, RUNS_FOR_EACH, at_most=True
-        )
+def measure_one(testbed: BenchTestbed) -> Iterator[Figure]:
+    """Count the runs for one sound goal."""
+    measured = _Case(testbed).run_goals(count=1, red=0, spread=0)
+    yield Figure("whole runs, 1 goal", measured.whole_runs, "", "goals", 1, 2, True, measured.how)
 
 
-def measure(testbed: BenchTestbed) -> Iterator[Figure]:
-    """Measure with sound changes, and with pairs that are red together."""
-    agents, seconds, pairs = testbed.count(AGENTS, 2), testbed.count(CHECK_SECONDS, 0), testbed.count(PAIRS)
-    check, how = tickets.check(seconds), f"{agents} agents, a check of {seconds} s"
-    series = {n * agents // (2 * pairs): f"pair{n % pairs}" for n in range(2 * pairs)}
-    loads = {
-        "sound": [tickets.goal(f"t{n}") for n in range(agents)],
-        "clashing": [tickets.goal(f"t{n}", series.get(n, "")) for n in range(agents)],
-    }
-    directory = testbed.directory / "gate"
-    user = User(directory, tickets.role(agents))
-    with ThreadPoolExecutor() as pool:  # the serial queues mostly sleep, so they run meanwhile
-        serial = {
-            name: pool.submit(_serial, directory / f"serial-{name}", goals, check)
-            for name, goals in loads.items()
+def measure_sound(testbed: BenchTestbed) -> Iterator[Figure]:
+    """Count the runs for sound goals, and compare their wait with a serial queue's."""
+    goals = GOALS if testbed.scale else 2
+    measured = _Case(testbed).run_goals(goals, red=0)
+    yield Figure("whole runs, all sound", measured.whole_runs, "", "goals", goals, 0.3, True, measured.how)
+    first, serial_end = min(measured.agents_ends), 0.0
+    for end in sorted(measured.agents_ends):
+        serial_end = max(serial_end, end) + measured.check_seconds
+    how = (
+        "until `convoy run` has ended. The serial queue is not run, but computed from the agents' ends: it "
+        f"checks each goal once, in {measured.check_seconds:.1f} s, the least of two runs outside codeconvoy"
+    )
+    name, seconds = "from the first agent's end to the branch", measured.end - first
+    yield Figure(name, seconds, "s", "serial queue", serial_end - first, 1 / 3, True, how)
+
+
+def measure_red(testbed: BenchTestbed, *, has_recheck: bool) -> Iterator[Figure]:
+    """Count the runs if a tenth of the goals add a failing test at first."""
+    goals = GOALS if testbed.scale else 2
+    measured = _Case(testbed, has_recheck).run_goals(goals, red=max(1, goals // 10))
+    case, aim = ("a tenth red", 0.5) if has_recheck else ("a tenth red, no report", 1.0)
+    yield Figure(f"whole runs, {case}", measured.whole_runs, "", "goals", goals, aim, True, measured.how)
+    if has_recheck:
+        yield Figure(f"runs of recheck, {case}", measured.rechecks, "", "goals", goals)
+
+
+def measure_campaign(testbed: BenchTestbed) -> Iterator[Figure]:
+    """Count the runs for a campaign that has a file for each task."""
+    tasks = TASKS if testbed.scale else 2
+    measured = _Case(testbed).run_campaign(tasks)
+    yield Figure("whole runs, a campaign", measured.whole_runs, "", "tasks", tasks, 0.3, True, measured.how)
+
+
+class _Case:
+    """A new repository, and one job on it."""
+
+    def __init__(self, testbed: BenchTestbed, has_recheck: bool = True) -> None:
+        self._testbed, self._has_recheck = testbed, has_recheck
+        self._repo, self._random = testbed.directory / "repo", random.Random(SEED)
+        self._project = _create_project(testbed.scale, self._repo, has_recheck)
+        self._seconds, self._cpu = self._check_clone("before", "main")
+        testbed.say(f"a plain run of the check takes {self._seconds:.1f} s, and {self._cpu:.1f} s of CPU")
+
+    def run_goals(self, count: int, red: int, spread: int = SPREAD) -> Measured:
+        seconds = [self._draw_seconds(spread) for _ in range(count)]
+        failing = self._random.sample(range(count), red)
+        goals = [f"Add test_{n} in {seconds[n]} s, asserting {n not in failing}" for n in range(count)]
+        expected = {f"tests/test_{n}.py": f"def test_it(): assert True  # {DONE}\n" for n in range(count)}
+        return self._run(GOAL_AGENT, goals, expected)
+
+    def run_campaign(self, tasks: int) -> Measured:
+        texts = {
+            f"tests/notes/{n}.txt": f"{self._draw_seconds(SPREAD)}\n"
+            + "".join(f"{TODO} {n}/{line}\n" for line in range(MIN_SIZE))
+            for n in range(tasks)
         }
-        with closing(RunCounter(user, directory / "counter")) as counter, user.fleet(tickets.ROLE):
-            gated = {
-                name: _gated(user, repository(directory / name, tickets.FILES), goals, check, counter)
-                for name, goals in loads.items()
-            }
-    for name, (took, runs) in gated.items():
-        serial_took, serial_runs = serial[name].result()
-        rate, serial_rate = 3600 * agents / took, 3600 * agents / serial_took
-        yield Figure(f"gate, {name} changes", rate, "an hour", "serial queue", serial_rate, 2.4, how=how)
-        yield Figure(
-            f"runs of the check, {name} changes",
-            runs / agents,
-            "a change",
-            "serial queue",
-            serial_runs / agents,
-            at_most=True,
+        commit(self._repo, {path: text.encode() for path, text in texts.items()})
+        arguments = ("--parallel", str(AGENTS), "--until", f"git grep -n {TODO} tests", "Do what is left")
+        expected = {path: text.replace(TODO, DONE) for path, text in texts.items()}
+        return self._run(CAMPAIGN_AGENT, arguments, expected)
+
+    def _draw_seconds(self, spread: int) -> str:
+        return f"{self._random.uniform(0, spread * self._seconds):.1f}"
+
+    def _run(self, agent: str, arguments: Sequence[str], expected: Mapping[str, str]) -> Measured:
+        directory, began = self._testbed.directory, time.monotonic()
+        argv = json.dumps(["sh", "-c", f"{agent}{directory}/shown/record agent true"])
+        role = f"[roles.agent]\nkind = 'edit'\nprovider = 'agent'\nconcurrency = {AGENTS}\n"
+        user = User(directory / "user", f"{role}options.argv = {argv}\n")
+        timeline = Timeline(user, directory / "shown")
+        try:
+            with closing(timeline), user.fleet("agent"):
+                user.run(self._repo, "init", "--agent", "agent", *self._options(timeline))
+                printed = user.run(self._repo, "run", "-o", "json", *arguments)
+                end = time.monotonic()
+        finally:
+            for run in timeline.runs("agent", "whole", "recheck"):
+                self._testbed.say(_describe(run, began))
+        self._testbed.say(f"{end - began:7.1f} s: the job has ended")
+        seconds, _ = self._check_clone("after", json.loads(printed.splitlines()[-1])["branch"])
+        for path, text in expected.items():
+            if not (file := directory / "after" / path).exists() or file.read_text() != text:
+                raise Wrong(f"the branch lacks the work on {path}")
+        return Measured(
+            whole_runs=len(timeline.runs("whole")),
+            rechecks=len(timeline.runs("recheck")),
+            agents_ends=[run.end for run in timeline.runs("agent")],
+            end=end,
+            check_seconds=min(self._seconds, seconds),
+            how=f"{self._project.title}, a check of {self._cpu:.0f} s of CPU; with the run in `convoy init`",
         )
 
+    def _options(self, timeline: Timeline) -> list[str]:
+        project = self._project
+        options = ["--prepare", project.prepare, "--check", timeline.recorded("whole", project.check)]
+        if self._has_recheck:
+            options += [
+                "--check-report",
+                REPORT_FILE,
+                "--recheck",
+                timeline.recorded("recheck", project.check),
+            ]
+        return options
 
-def _gated(user: User, repo: Path, goals: list[str], check: str, counter: RunCounter) -> tuple[float, int]:
-    """Return the seconds of a job, and the runs of its check."""
-    began, check = time.monotonic(), counter.counted(check)
-    printed = user.run(repo, "run", "--agent", tickets.ROLE, "--check", check, "-o", "json", *goals)
-    took, job = time.monotonic() - began, json.loads(printed.splitlines()[-1])
-    _verify(repo, job["branch"], goals)
-    return took, counter.take()
-
-
-def _serial(directory: Path, goals: list[str], check: str) -> tuple[float, int]:
-    """Return the seconds and the runs of a queue that rebases, checks and lands one change at a time."""
-    repo, runner = repository(directory / "repo", tickets.FILES), Lock()
-
-    def passes(clone: Path) -> bool:
-        return subprocess.run(check, shell=True, cwd=clone, capture_output=True, check=False).returncode == 0
-
-    def land(number: int, goal: str) -> int:
-        clone, runs = directory / str(number), 0
-        git(directory, "clone", "-q", str(repo), str(clone))
-        while True:
-            subprocess.run(tickets.AGENT, shell=True, cwd=clone, input=goal.encode(), check=True)
-            commit(clone, {})
-            if not passes(clone):
-                raise Wrong(f"{goal} fails the check alone")
-            with runner:
-                runs += 2  # alone, and in the queue
-                git(clone, "pull", "-q", "--rebase")
-                if passes(clone):
-                    git(repo, "pull", "-q", "--ff-only", str(clone))
-                    return runs
-
-    began = time.monotonic()
-    with ThreadPoolExecutor(len(goals)) as agents:
-        runs = sum(agents.map(land, range(len(goals)), goals))
-    took = time.monotonic() - began
-    _verify(repo, "main", goals)
-    return took, runs
+    def _check_clone(self, name: str, branch: str) -> tuple[float, float]:
+        """Return the seconds and the CPU seconds of the check, which must pass in a plain clone."""
+        clone = self._testbed.directory / name
+        git(clone.parent, "clone", "-q", "--branch", branch, str(self._repo), name)
+        _run_shell(self._project.prepare, clone)
+        cpu, began = descendants_cpu(), time.monotonic()
+        _run_shell(self._project.check, clone)
+        return time.monotonic() - began, descendants_cpu() - cpu
 
 
-def _verify(repo: Path, branch: str, goals: list[str]) -> None:
-    if faults := tickets.find_faults(repo, branch, goals):
-        raise Wrong(f"{repo}: {faults}")
+def _create_project(scale: float, repo: Path, has_report: bool) -> Project:
+    if scale < 1:
+        repository(repo, {"suite.sh": GENERATED_SUITE.encode(), "tests/test_old.py": b"assert True\n"})
+        return Project("a generated project", "", "", f"sh suite.sh {CHECK_SECONDS * scale:.1f}")
+    SLOW_SUITE.fetch(repo)
+    report = f" --continue-on-collection-errors --junitxml={REPORT_FILE}" if has_report else ""
+    return replace(SLOW_SUITE, check=SLOW_SUITE.check + report)
+
+
+def _run_shell(command: str, clone: Path) -> None:
+    done = subprocess.run(
+        command, shell=True, cwd=clone, capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False
+    )
+    if done.returncode:
+        raise Wrong(f"`{command}` fails in a plain clone: {(done.stdout + done.stderr)[-2_000:]}")
+
+
+def _describe(run: Run, origin: float) -> str:
+    return f"{run.end - origin:7.1f} s: an agent has ended" if run.kind == "agent" else run.describe(origin)

@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.bench import (
     board,
+    bytecode,
     campaign,
     coding_agents,
     crowd,
@@ -52,6 +53,7 @@ ALL: Mapping[str, Measure] = {
     "gate-red": partial(gate.measure_red, has_recheck=True),
     "gate-no-report": partial(gate.measure_red, has_recheck=False),
     "gate-campaign": gate.measure_campaign,
+    "bytecode": bytecode.measure,
     "second-job": waiting.measure_second_job,
     "no-fleet": waiting.measure_no_fleet,
     **{name: partial(waiting.measure_project, name) for name in PROJECTS},

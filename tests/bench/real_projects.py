@@ -42,8 +42,8 @@ class Project:
 _UNPACK = 'tar -xzf ./*gz -C "$TO" --strip-components=1 --no-same-owner'
 SLOW_SUITE = Project(
     "more-itertools 10.6.0",
-    f'python3 -m pip download -q --no-deps --no-binary more-itertools more-itertools==10.6.0; {_UNPACK}; cd "$TO"; '
-    "uv add -q --no-sync --dev pytest==8.3.4",
+    "python3 -m pip download -q --no-deps --no-binary more-itertools more-itertools==10.6.0; "
+    f'{_UNPACK}; cd "$TO"; uv add -q --no-sync --dev pytest==8.3.4',
     "uv sync",
     "uv run --no-sync python -m pytest",
     ignored=".venv\n__pycache__\n.pytest_cache\n",

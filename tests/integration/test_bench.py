@@ -15,11 +15,8 @@ pytestmark = pytest.mark.extended
 
 _ALIKE = list(PROJECTS)[1:]
 """At the smallest size, all real projects are replaced by the same generated one."""
-NAMES = [
-    pytest.param(name, marks=[pytest.mark.browser] if name == "board" else [])
-    for name in ALL
-    if name not in _ALIKE
-]
+_NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv}
+NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in _ALIKE]
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import stat
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -22,6 +23,8 @@ from codeconvoy.workers.isolation.snapshots.shared_objects import WORK_BRANCH
 from codeconvoy.workers.isolation.snapshots.update import FileChange
 
 TOO_LARGE = f"all edits together are over {MAX_PROPOSAL_BYTES} bytes"
+_BYTECODE = re.compile(r"(?:^|/)__pycache__/[^/]*\.pyc$")
+"""Python writes these on each import, also where git tracks them or does not ignore them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +119,8 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
         own = [
             path
             for path in reader.paths
-            if path in work.index.added or not work.known.is_generated(path, listing.files[path])
+            if not _BYTECODE.search(path)
+            and (path in work.index.added or not work.known.is_generated(path, listing.files[path]))
         ]
         # New files come last: they may be many, and nobody's work.
         for path in sorted(own, key=lambda path: (path not in work.tree.files, path)):

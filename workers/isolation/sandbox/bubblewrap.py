@@ -62,7 +62,6 @@ def environment_of(stage: str, toolchains: Toolchains, variables: Mapping[str, s
     return {
         "USER": "agent",
         "LANG": "C.UTF-8",
-        "PYTHONDONTWRITEBYTECODE": "1",
         "UV_LINK_MODE": "copy",  # home and checkout are separate mounts
         **({} if "HTTPS_PROXY" in variables or stage != STAGE else _OFFLINE),
         **(_NO_LEAK_CHECK if stage == STAGE else {}),

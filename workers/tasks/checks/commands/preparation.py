@@ -83,6 +83,18 @@ class _Run:
     inputs: dict[str, str]
     """The result of `select_inputs`."""
     log: CommandLog
+    is_fresh: bool
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """Settings for Python's bytecode.
+
+        The result meets other versions of the project's files, and Python tells those apart only by their
+        size and second. So importing them must leave no bytecode. Compiling all dependencies costs several
+        times as much as importing some, and pays only in the base's result, which many sandboxes get.
+        """
+        is_shared = not (self.is_fresh or self.tree.committed.changes)
+        return {"PYTHONDONTWRITEBYTECODE": "1", **({"UV_COMPILE_BYTECODE": "1"} if is_shared else {})}
 
     @property
     def workspace(self) -> str:
@@ -140,7 +152,7 @@ class Preparations:
         log = log or CommandLog()
         key = self.key(command, tree, directory)
         selected = await asyncio.to_thread(select_inputs, command, inputs, directory, tree)
-        run = _Run(command, tree, directory, key, selected, log)
+        run = _Run(command, tree, directory, key, selected, log, fresh)
         # Agents that start together wait for one run. Checks of different edits don't wait for each other.
         async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
             cached = None if fresh else await asyncio.to_thread(self._find, run)
@@ -218,7 +230,7 @@ class Preparations:
         forwarding = Forwarding(project.sandbox)
         try:
             variables = await forwarding.to_internet(self.policy.refused)
-            outcome = await project.run(run.command, variables, directory=run.directory)
+            outcome = await project.run(run.command, {**run.variables, **variables}, directory=run.directory)
         finally:
             await forwarding.close()
         if outcome.has_passed:

@@ -17,8 +17,8 @@ from tests.bench.user import COMMAND_SECONDS
 from tests.support.servers.registry import WHEEL, wheel
 from tests.support.worlds.preparing import Project
 
-PACKAGES = "django==5.2 sqlalchemy==2.0.36 requests==2.32.3 pytest==8.3.4"
-TEST = b"import django.test, requests, sqlalchemy.orm\n\ndef test_it(): assert django.VERSION\n"
+PACKAGES = "flask==3.1.0 requests==2.32.3 pytest==8.3.4"
+TEST = b"import flask, requests\n\ndef test_it(): assert flask.Flask('shop')\n"
 FORBIDDEN = "export PYTHONDONTWRITEBYTECODE=1 UV_COMPILE_BYTECODE=0; "
 
 

@@ -45,10 +45,10 @@ SLOW_SUITE = Project(
     "python3 -m pip download -q --no-deps --no-binary more-itertools more-itertools==10.6.0; "
     f'{_UNPACK}; cd "$TO"; uv add -q --no-sync --dev pytest==8.3.4',
     "uv sync",
-    "uv run --no-sync python -m pytest",
+    "uv run --no-sync python -X dev -m pytest",
     ignored=".venv\n__pycache__\n.pytest_cache\n",
 )
-"""Its tests take over 30 s of CPU. The commands are those that `convoy init` detects."""
+"""The commands are those of `convoy init`. `-X dev` is added, and raises the CPU time from 26 s to 35 s."""
 PROJECTS: Mapping[str, Project] = {
     "python": Project(
         "toolz 1.0.0",

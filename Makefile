@@ -16,7 +16,7 @@ COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup demo quick test test-all test-extended test-outside programs services explore agents soak bench picture docs check lock clean
+.PHONY: help setup demo quick test test-all test-extended test-outside programs services explore agents soak bench picture reference docs check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
@@ -75,6 +75,9 @@ bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its b
 picture: programs $(VENV)/.dev ## record the pictures of the README: a fleet with Claude Code and Codex
 	$(BIN)/python -m tests.picture
 	$(BIN)/python -m tests.board_picture
+
+reference: $(VENV)/.dev ## renew the generated pages: the commands, their JSON output and the Python client
+	$(BIN)/python -m tests.reference
 
 docs: $(VENV)/.dev ## build the manual as a site with search, in build/site; a broken link fails it
 	$(BIN)/mkdocs build --strict

@@ -3,8 +3,6 @@ site_name: codeconvoy
 site_description: Many coding agents on one git repository, and one branch with everybody's work
 site_dir: build/site
 use_directory_urls: false
-exclude_docs: /command_help.py
-hooks: [docs/command_help.py]
 extra_css: [site.css]
 
 theme:

@@ -15,13 +15,14 @@ from codeconvoy.workers.merge.standalone import MergeResult, merge_files, whole_
 
 DESCRIPTION = """Merge one file, and refuse a result that is broken.
 
-Conflicts of git are resolved on the syntax tree where a rule allows it, as when both sides add an import.
+If git finds a conflict, rules on the syntax tree may resolve it, as when both sides add an import.
 
-Exit status 0: merged. 1: refused, with both sides between conflict markers and the reason on stderr.
+The exit code is 0 if the file was merged. Otherwise it is 1, the output has both sides between conflict
+markers, and the reason is on stderr.
 
     convoy merge base.py ours.py theirs.py --path src/app.py > app.py
 
-As git's own merge driver, for Python files:
+To use it as git's merge driver for Python files:
 
     git config merge.convoy.driver "convoy merge %O %A %B --path=%P --output %A"
 
@@ -57,22 +58,26 @@ def run(arguments: Sequence[str]) -> int:
     return 1 if result.refusal else 0
 
 
-def parse(arguments: Sequence[str]) -> Namespace:
+def make_parser() -> ArgumentParser:
     parser = ArgumentParser(
         "convoy merge",
         description=DESCRIPTION,
         formatter_class=RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
-    parser.add_argument("base", type=Path, help="what both sides started from; /dev/null: nothing")
-    parser.add_argument("ours", type=Path, help="one side")
-    parser.add_argument("theirs", type=Path, help="the other side")
-    parser.add_argument("--path", default="", help="the file's path: its extension decides how it is checked")
-    parser.add_argument("--output", type=Path, help="write there instead of to stdout")
+    parser.add_argument("base", type=Path, help="The version that both sides started from, or /dev/null.")
+    parser.add_argument("ours", type=Path, help="The version of one side.")
+    parser.add_argument("theirs", type=Path, help="The version of the other side.")
+    parser.add_argument("--path", default="", help="The file's path, whose extension selects the language.")
+    parser.add_argument("--output", type=Path, help="Write the result to this file instead of stdout.")
     parser.add_argument(
-        "--checked-later", action="store_true", help="also use the rules whose result you have to test"
+        "--checked-later", action="store_true", help="Also use the rules whose result needs to be tested."
     )
-    return parser.parse_args(list(_with_path_joined(arguments)))
+    return parser
+
+
+def parse(arguments: Sequence[str]) -> Namespace:
+    return make_parser().parse_args(list(_with_path_joined(arguments)))
 
 
 def _with_path_joined(arguments: Sequence[str]) -> Iterator[str]:

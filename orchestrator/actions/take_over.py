@@ -47,9 +47,11 @@ class Opened:
     """A worktree with the result of a job, or with the draft of a task."""
 
     job_id: str
+    """The job's id."""
     task_id: str
-    """Empty if it holds the result of the job."""
+    """The task whose draft it has; empty for the result of the job."""
     path: Path
+    """The worktree's directory."""
     command: str
     """The shell command that continues the agent's conversation there; empty if there is none."""
     held_back: tuple[str, ...]

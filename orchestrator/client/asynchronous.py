@@ -30,10 +30,10 @@ _SILENCE = logging.NullHandler()
 
 
 class AsyncClient:
-    """Hands work on one repository to its fleet. The settings come from the environment, as for `convoy`.
+    """Starts and follows the jobs of one repository. Settings come from the environment, as for `convoy`.
 
-    If no fleet is set or running, a local one is started. Jobs outlive the program. Jobs and tasks are named
-    by their ids, or the first characters of those. Every method may raise `BadInput` and `Unavailable`.
+    If no fleet is set or running, a local one is started. Jobs continue after the program has ended. Name a
+    job or a task by its id, or by a prefix of the id. Every method may raise `BadInput` and `Unavailable`.
     """
 
     def __init__(self, directory: str | os.PathLike[str] = ".", *, on_note: OnNote = logger.info) -> None:
@@ -47,14 +47,15 @@ class AsyncClient:
         self._settings = load_settings(**data)
         self._control = JobControl(self._settings, on_note)
         self._returned: set[str] = set()
+        """The requests with which `wait` has returned."""
         # A library prints nothing by itself. Commands import this package too, and do print warnings.
         logging.getLogger("codeconvoy").addHandler(_SILENCE)
-        """The requests with which `wait` has returned."""
 
     async def start(self, *goals: str, key: str = "", **options: Unpack[JobOptions]) -> str:
         """Start a job of goals, and return its id once the fleet has accepted it.
 
-        The keywords are the options of `convoy run`. The same job under the same `key` is started only once.
+        The keywords are the options of `convoy run`, but `wait_for_answers` is false by default. The same job
+        under the same `key` is started only once.
         """
         options.setdefault("wait_for_answers", False)
         cache, on_note = self._settings.cache, self._control.on_note
@@ -64,7 +65,7 @@ class AsyncClient:
     async def start_file(
         self, path: str | os.PathLike[str], *, key: str = "", **options: Unpack[JobOptions]
     ) -> str:
-        """Start the job of a job file, and return its id. A relative path counts from the directory."""
+        """Start the job of a job file, and return its id. `path` is relative to the client's directory."""
         file = (self._directory / path).resolve()
         spec = await asyncio.to_thread(read_job, file, options, self._settings.cache, self._control.on_note)
         return await self._control.start(spec, key=key)
@@ -78,13 +79,13 @@ class AsyncClient:
             return [report_of(view, visit.fleet.now()) for view in views]
 
     async def status(self, job: str) -> JobReport:
-        """Return a job as it is now."""
+        """Return the present state of a job."""
         async with self._control.visit() as visit:
             fleet = visit.fleet
             return report_of(await read_job_view(fleet, await find_job(fleet.jobs(), job)), fleet.now())
 
     async def wait(self, job: str, timeout: float | None = None) -> JobReport:
-        """Return a job when it has ended, has a new request for a person, or after `timeout` seconds."""
+        """Wait until a job ends or newly needs a person, at most `timeout` seconds. Return its state."""
         async with aclosing(self._reports(job, timeout)) as reports:
             async for report in reports:
                 if not report.requests <= self._returned:
@@ -105,7 +106,10 @@ class AsyncClient:
                 before = report
 
     async def diff(self, job: str, *, with_binary: bool = True) -> JobDiff:
-        """Return what a job, or the goal of a task, has changed so far, with its retries and follow-ups."""
+        """Return what a job, or the goal of a task, has changed so far, with its retries and follow-ups.
+
+        With `with_binary`, the patch includes the contents of binary files.
+        """
         async with self._control.visit() as visit:
             return await read_diff(visit.fleet, job, self._directory, with_binary=with_binary)
 
@@ -120,13 +124,13 @@ class AsyncClient:
     async def tell(self, task_or_job: str, text: str, *, budget: float | None = None) -> str:
         """Send a message or an answer to the agent of a task, or a rule to all agents of a job.
 
-        Returns the id of the job to wait for. If the task's job has ended, that is a follow-up, with `budget`
-        or else the same amount again.
+        Returns the id of the job to wait for. If the task's job has ended, that is a follow-up, whose
+        budget is `budget` dollars, or else that of the ended job.
         """
         return await self._steer(lambda steering: steering.tell(task_or_job, text, budget))
 
     async def cancel(self, task_or_job: str, reason: str = "") -> JobReport:
-        """Cancel a job or stop one task, and return the job once that is done. What has landed stays."""
+        """Cancel a job or stop one task, and return the job once that is done. Landed changes stay."""
         async with self._control.visit(writes=True) as visit:
             steering = self._control.steering(visit.fleet)
             if isinstance(cancelled := await steering.cancel(task_or_job, reason), Stopped):
@@ -138,7 +142,7 @@ class AsyncClient:
     async def open(self, task_or_job: str) -> "Opened":
         """Make a git worktree with a job's result, or stop a task and make one with its draft.
 
-        `retry` with the task hands the edits in its worktree back.
+        To give your edits in a task's worktree to its agent, call `retry` with the task's id.
         """
         async with self._control.visit(writes=True) as visit:
             return await self._control.steering(visit.fleet).open(task_or_job, self._directory)
@@ -146,7 +150,7 @@ class AsyncClient:
     async def retry(self, task_or_job: str, *, budget: float | None = None, rules: Sequence[str] = ()) -> str:
         """Continue the unfinished work of a job or of one task, and return the id of the job to wait for.
 
-        A new job gets `budget`, or else the same amount again. All agents of a job get the `rules`.
+        A new job may spend `budget` dollars, or else as much as the old one. All its agents get the `rules`.
         """
         return await self._steer(lambda steering: steering.retry(task_or_job, budget, rules))
 

@@ -31,7 +31,7 @@ S = TypeVar("S", bound=Struct)
 
 
 class JobOptions(TypedDict, total=False):
-    """The options of `convoy run`, by their names. None stands for an absent one; an empty one overrides."""
+    """The options of `convoy run`, as keywords. None keeps the default; an empty string overrides it."""
 
     agent: str | Sequence[str] | None
     model: str | None

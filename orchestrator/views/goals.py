@@ -25,10 +25,13 @@ class GoalState(StrEnum):
     """The state of a goal. The order is that of urgency: a short list shows the first ones."""
 
     NEEDS_YOU = "needs you"
+    """It waits for a person."""
     FAILED = "failed"
+    """It has failed."""
     SENT_BACK = "sent back"
     """Its agent works on it again."""
     WORKING = "working"
+    """Its agent is at work."""
     LANDING = "landing"
     """Its agent has finished, and the change is being tested, reviewed, merged or checked."""
     STOPPED = "stopped"
@@ -36,9 +39,11 @@ class GoalState(StrEnum):
     UNDONE = "undone"
     """It had landed, and `convoy undo` has taken its changes back."""
     LANDED = "landed"
+    """Its changes have landed."""
     DONE = "done"
     """It has succeeded without changing a file."""
     WAITING = "waiting"
+    """Its agent has not started."""
 
     @property
     def is_open(self) -> bool:

@@ -37,9 +37,10 @@ class OpenQuestion:
 
     task_id: str
     number: int
+    """Counts the task's questions from 1."""
     text: str
     preamble: str
-    """What the agent wrote before it."""
+    """The end of the agent's message before the question."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,18 +52,22 @@ class JobReport:
     status: JobStatus
     has_ended: bool
     reason: str
-    """Why it has ended or is paused."""
+    """Why the job has ended or is paused."""
     branch: str
+    """The branch that gets the job's work; empty until its workspace is chosen."""
     usd: float
+    """The cost so far, in dollars."""
     files: tuple[str, ...]
     """The files that its agents have changed."""
     goals: tuple[GoalReport, ...]
     questions: tuple[OpenQuestion, ...]
+    """The agents' questions that have no answer."""
     decisions: tuple[OpenDecision, ...]
     """The split votes that wait for a person."""
     conflicts: tuple[str, ...]
     """The ids of the tasks whose conflicts wait for a person."""
     campaign: CampaignView | None
+    """The progress of a campaign; None for other jobs."""
     warnings: tuple[str, ...]
     """Weakened tests, undone work of others, a check that failed from the start, and causes of delays."""
     undone: str = ""
@@ -89,10 +94,11 @@ class JobReport:
 
 @dataclass(frozen=True, slots=True)
 class JobEvent:
-    """A change of a goal or, without one, of the job's status, its requests or its count of problems."""
+    """A change of one goal, or of a job's status, requests or count of problems. `str` gives one line."""
 
     job: JobReport
     goal: GoalReport | None = None
+    """The goal that has changed; None if the event is about the whole job."""
 
     def __str__(self) -> str:
         if self.goal is not None:

@@ -114,13 +114,13 @@ class JobDiff:
     """The changes as `git diff` prints them."""
     files: tuple[str, ...]
     is_undone: bool
-    """`convoy undo` has taken all of its changes back."""
+    """Whether `convoy undo` has taken all of the changes back."""
     notes: tuple[str, ...]
-    """Sentences for the user about what the patch lacks, or holds besides."""
+    """Sentences for the user on anything that the patch lacks, or includes in addition."""
     extras: tuple[str, ...] = ()
     """A phrase for each piece of other work that `convoy apply` would bring with the patch."""
     other_jobs: tuple[str, ...] = ()
-    """The ids of the jobs that this work is from."""
+    """The ids of the jobs that the `extras` are from."""
     drafts: tuple[DraftDiff, ...] = ()
     """The edits that agents have made, and that have not landed."""
     task_id: str = ""

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas import ids
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from tests.reference.json_output import output_differences
 from tests.support.processes.browser import printed_link
 from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import CORE, Done, ProcessFleet, unique_prefix, until
@@ -192,6 +193,8 @@ def test_from_two_issues_to_a_squash_and_on_to_the_next_pull_request(world, proj
     project.review(world.eve, pull, ("list.txt", 18, "RUN echo stranger > eve.txt"))
     fixed = project.convoy("pr", "fix", "-o", "json").good()
     assert "eve has no write access" in fixed.err and fixed.json()["replies"] == 1
+    for line in fixed.out.splitlines():
+        assert output_differences("pr fix", json.loads(line)) == []
     [task] = project.tasks(json.loads(fixed.out.splitlines()[-2])["job_id"])
     assert task.task.work.continues == (authors[f"issue-{first}"],) and task.task.terms.is_gated
 

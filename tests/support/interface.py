@@ -102,7 +102,8 @@ def _metrics():
 
 def python_names():
     """Yield the Python names that the manual lists and their members, with their parameters."""
-    for short, cell in re.findall(r"^\| `([\w.]+)` \|(.*?)\|", PAGE.read_text(), re.MULTILINE):
+    tables = PAGE.read_text().partition("## Stable names")[2].partition("\n## ")[0]
+    for short, cell in re.findall(r"^\| `([\w.]+)` \|(.*?)\|", tables, re.MULTILINE):
         chosen = re.findall(r"`(\w+)`", cell)
         module = pkgutil.resolve_name(f"codeconvoy.{short}")
         for name in chosen or _defined_in(module):

@@ -82,6 +82,26 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for title in titles}
 
 
+def typed_in(session: str) -> str:
+    """Return the commands of a `console` block as a script, without the prompts and the output."""
+    script, lines = [], iter(session.splitlines())
+    for line in lines:
+        if line.startswith("$ "):
+            command = line.removeprefix("$ ")
+            while _is_unfinished(command):
+                command += "\n" + next(lines)
+            script.append(command)
+    return "\n".join(script)
+
+
+def _is_unfinished(command: str) -> bool:
+    try:
+        list(commands(command))
+    except ValueError:  # an open quote, or a backslash at the end
+        return True
+    return command.endswith(("|", "&&"))
+
+
 def commands(script: str) -> Iterator[list[str]]:
     """Yield the words of each command of a shell script."""
     lexer = shlex.shlex(_COMMENT.sub("", script.replace("\\\n", " ")), posix=True, punctuation_chars=_BETWEEN)

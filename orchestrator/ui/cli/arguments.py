@@ -41,7 +41,7 @@ TaskId = Annotated[
     str | None,
     typer.Argument(
         metavar="TASK",
-        help="The task's id, or its first characters. Default: the only one that fits in the latest job.",
+        help="The task's id, or its first characters. Default: the only matching task of the latest job.",
         callback=not_empty("TASK", "`convoy tasks` lists the ids"),
     ),
 ]
@@ -52,7 +52,7 @@ WorkspaceOption = Annotated[
     typer.Option(
         "--workspace",
         "-w",
-        help="The file's workspace. Default: the only one, or the last one, that changed it.",
+        help="The file's workspace. Default: the one that changed the file last.",
         callback=not_empty("--workspace", "Name one, as `convoy jobs -o json` does, or leave it out"),
     ),
 ]
@@ -75,7 +75,7 @@ AgentOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="NAME",
-        help="The coding agent, such as claude-code. If repeated, they take turns.",
+        help="The coding agent, such as claude-code. Several share the goals.",
         rich_help_panel=Panel.AGENTS,
     ),
 ]
@@ -83,12 +83,15 @@ ReviewOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="ROLE",
-        help="Reviews each change before it lands. If repeated, they vote.",
+        help="A role that reviews each change before it lands. Several vote.",
         rich_help_panel=Panel.REVIEW,
     ),
 ]
 TesterOption = Annotated[
-    str | None, typer.Option(metavar="ROLE", help="Adds tests to each change.", rich_help_panel=Panel.REVIEW)
+    str | None,
+    typer.Option(
+        metavar="ROLE", help="The role that adds tests to each change.", rich_help_panel=Panel.REVIEW
+    ),
 ]
 QuorumOption = Annotated[
     int | None,
@@ -99,12 +102,16 @@ QuorumOption = Annotated[
 ArbiterOption = Annotated[
     str | None,
     typer.Option(
-        metavar="ROLE", help="Decides a split vote. With `human`, you do.", rich_help_panel=Panel.REVIEW
+        metavar="ROLE",
+        help="The role that decides a split vote, or `human` for you.",
+        rich_help_panel=Panel.REVIEW,
     ),
 ]
 CheckOption = Annotated[
     str | None,
-    typer.Option(metavar="COMMAND", help="The result must pass this command.", rich_help_panel=Panel.CHECK),
+    typer.Option(
+        metavar="COMMAND", help="The command that the result must pass.", rich_help_panel=Panel.CHECK
+    ),
 ]
 CheckReportOption = Annotated[
     str | None,
@@ -116,14 +123,14 @@ RecheckOption = Annotated[
     str | None,
     typer.Option(
         metavar="COMMAND",
-        help="Runs the failed tests, which it gets as arguments.",
+        help="A command that reruns the tests in its arguments.",
         rich_help_panel=Panel.CHECK,
     ),
 ]
 PrepareOption = Annotated[
     str | None,
     typer.Option(
-        metavar="COMMAND", help="Installs what the project depends on.", rich_help_panel=Panel.CHECK
+        metavar="COMMAND", help="The command that installs the dependencies.", rich_help_panel=Panel.CHECK
     ),
 ]
 BudgetOption = Annotated[
@@ -141,7 +148,7 @@ ParallelOption = Annotated[
         min=1,
         max=MAX_PARALLEL,
         metavar="N",
-        help="Agents at once. Default: 4 of each role.",
+        help="The most agents that run concurrently. Default: 4 of each role.",
         rich_help_panel=Panel.AGENTS,
     ),
 ]
@@ -156,7 +163,7 @@ UncommittedOption = Annotated[
 NoPreflightOption = Annotated[
     bool,
     typer.Option(
-        "--no-preflight", help="Don't try prepare and the check first.", rich_help_panel=Panel.CHECK
+        "--no-preflight", help="Skip the trial run of `prepare` and the check.", rich_help_panel=Panel.CHECK
     ),
 ]
 VerboseOption = Annotated[

@@ -43,7 +43,7 @@ class Output(StrEnum):
     JSON = "json"
 
 
-OutputOption = Annotated[Output, typer.Option("-o", "--output", help="text, or json for programs.")]
+OutputOption = Annotated[Output, typer.Option("-o", "--output", help="The format of the output.")]
 
 
 PRINTED_NOTES: deque[str] = deque(maxlen=100)

@@ -11,7 +11,9 @@ from codeconvoy.orchestrator.ui.cli.arguments import Panel
 AllowCiOption = Annotated[
     bool,
     typer.Option(
-        "--allow-ci-changes", help="Push changed CI configuration, too.", rich_help_panel=Panel.PULL_REQUEST
+        "--allow-ci-changes",
+        help="Push even if agents have changed the CI configuration.",
+        rich_help_panel=Panel.PULL_REQUEST,
     ),
 ]
 IssueOption = Annotated[
@@ -20,7 +22,7 @@ IssueOption = Annotated[
         min=1,
         max=MAX_ISSUE_NUMBER,
         metavar="NUMBER",
-        help="Makes a goal of an issue. May be repeated.",
+        help="Use this issue as a goal. May be repeated.",
         rich_help_panel=Panel.PULL_REQUEST,
     ),
 ]
@@ -28,7 +30,7 @@ TrustOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="LOGIN",
-        help="Treat this user like one with write access.",
+        help="Let agents read this user's text, although the user has no write access.",
         rich_help_panel=Panel.PULL_REQUEST,
     ),
 ]
@@ -60,7 +62,7 @@ class PullRequestOptions:
         typer.Option(
             "--pr-remote",
             metavar="REMOTE",
-            help="Has the issues, and gets the pull request. Default: as for git pull.",
+            help="The remote with the issues and the pull request. Default: as for git pull.",
             rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = ""
@@ -69,7 +71,7 @@ class PullRequestOptions:
         typer.Option(
             "--pr-fork",
             metavar="REMOTE",
-            help="Gets the branch. Default: as for git push.",
+            help="The remote to push the branch to. Default: as for git push.",
             rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = ""
@@ -78,7 +80,7 @@ class PullRequestOptions:
         bool,
         typer.Option(
             "--allow-uncommitted",
-            help="Push the files of --include-uncommitted, too.",
+            help="Push even if the branch includes your uncommitted files.",
             rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = False

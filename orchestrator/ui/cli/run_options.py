@@ -53,7 +53,7 @@ class RunOptions:
     plan: Annotated[
         bool,
         typer.Option(
-            "--plan", help="The first agent splits the goal into tasks.", rich_help_panel=Panel.AGENTS
+            "--plan", help="Have the first agent split the goal into tasks.", rich_help_panel=Panel.AGENTS
         ),
     ] = False
     until: Annotated[
@@ -77,7 +77,7 @@ class RunOptions:
         typer.Option(
             min=0,
             metavar="TASKS",
-            help="Do this many tasks, show their diff and a forecast, and wait.",
+            help="Do this many tasks, show their diff and a forecast, and wait for approval.",
             rich_help_panel=Panel.CAMPAIGN,
         ),
     ] = None
@@ -85,7 +85,7 @@ class RunOptions:
         bool,
         typer.Option(
             "--forbid-silencing",
-            help="Land no change that hides problems, as `noqa` does.",
+            help="Refuse changes that hide problems, for example with `noqa`.",
             rich_help_panel=Panel.CAMPAIGN,
         ),
     ] = False
@@ -113,7 +113,9 @@ class RunOptions:
     ] = None
     escalate: Annotated[
         str | None,
-        typer.Option(metavar="ROLE", help="Takes over each task that fails.", rich_help_panel=Panel.AGENTS),
+        typer.Option(
+            metavar="ROLE", help="The role that takes over each failed task.", rich_help_panel=Panel.AGENTS
+        ),
     ] = None
     parallel: ParallelOption = None
     include_uncommitted: UncommittedOption = False
@@ -121,7 +123,9 @@ class RunOptions:
     no_gate: Annotated[
         bool,
         typer.Option(
-            "--no-gate", help="Land changes at once; check them at the end.", rich_help_panel=Panel.CHECK
+            "--no-gate",
+            help="Land changes unchecked, and run the check at the job's end.",
+            rich_help_panel=Panel.CHECK,
         ),
     ] = False
     workspace: Annotated[

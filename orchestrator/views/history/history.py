@@ -141,7 +141,7 @@ async def events_of(log: LogReader, workspace: str, path: str) -> Sequence[Event
 
 @dataclass(frozen=True, slots=True)
 class Causes:
-    """Why a line is as it is."""
+    """The origin of one line: its change, task, job and reviews."""
 
     path: str
     line: int

@@ -27,7 +27,7 @@ from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.program import OWN_OPTIONS
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.roles.registry import load_roles
-from tests.support.pages import PAGES, ROOT, Block, anchors, blocks, check_command, commands, inline
+from tests.support.pages import PAGES, ROOT, Block, anchors, blocks, check_command, commands, inline, typed_in
 
 DOCS = ROOT / "docs"
 LANGUAGES = {"sh", "console", "yaml", "toml", "json", "python", "dockerfile", "text"}
@@ -50,16 +50,24 @@ def test_every_block_has_a_language() -> None:
 
 @pytest.mark.parametrize("block", blocks("sh", "console"), ids=str)
 def test_commands_exist_with_their_options(block: Block) -> None:
-    script = block.text
-    if block.language == "console":
-        script = "\n".join(line[2:] for line in script.splitlines() if line.startswith("$ "))
-    found = list(commands(script))
+    found = list(commands(typed_in(block.text) if block.language == "console" else block.text))
     assert found
     for program, *arguments in found:
         if program == "convoy":
             check_command(arguments)
         if program == "make":
             check_target(arguments)
+
+
+def test_only_the_commands_of_a_session_are_read() -> None:
+    session = (
+        "$ convoy run \\\n  'a\nb'\nit's done\n$ cat <<'EOF'\nit's text\nEOF\n$ ls  # it's all\nconvoy gone\n"
+    )
+    assert [words[:3] for words in commands(typed_in(session)) if words != ["EOF"]] == [
+        ["convoy", "run", "a\nb"],
+        ["cat"],
+        ["ls"],
+    ]
 
 
 def check_target(arguments: list[str]) -> None:
@@ -168,9 +176,10 @@ def test_source_files_that_the_pages_name_exist() -> None:
     assert [path for path in named if not (ROOT / path).exists()] == []
 
 
-def test_every_page_is_linked_from_the_readme() -> None:
-    linked = {str(token.attrs.get("href")) for token in inline(ROOT / "README.md")}
-    assert {str(page.relative_to(ROOT)) for page in PAGES} - linked <= {"README.md"}
+def test_the_overview_lists_every_page() -> None:
+    overview = DOCS / "README.md"
+    linked = {(DOCS / str(token.attrs.get("href"))).resolve() for token in inline(overview)}
+    assert set(PAGES) - linked <= {overview, ROOT / "README.md", *DOCS.glob("examples/**/*.md")}
 
 
 def test_pages_use_plain_words() -> None:
@@ -202,7 +211,7 @@ def options_of(provider: str) -> set[str]:
 
 def test_the_tables_list_all_options() -> None:
     assert first_cells("guides/models.md", "option") == options_of("openai")
-    assert first_cells("start/coding-agents.md", "option") == set(OWN_OPTIONS)
+    assert first_cells("reference/agents.md", "option") == set(OWN_OPTIONS)
     for provider in ("command", "codemod"):
         [row] = re.findall(
             rf"^\| `{provider}` \| .+ \| (.+) \|$", (DOCS / "guides/extending.md").read_text(), re.MULTILINE

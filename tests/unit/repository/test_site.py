@@ -6,9 +6,8 @@ import subprocess
 import sys
 
 import pytest
-import typer.main
 
-from codeconvoy.orchestrator.ui.cli import make_app
+from tests.reference.commands import leaf_commands, root_context
 from tests.support.pages import ROOT
 
 
@@ -21,16 +20,10 @@ def site(tmp_path_factory):
     return directory
 
 
-def commands(command, name):
-    yield name, command
-    for word, subcommand in getattr(command, "commands", {}).items():
-        yield from commands(subcommand, f"{name} {word}")
-
-
 def test_the_search_index_has_every_command_with_its_options(site):
     sections = json.loads((site / "search" / "search_index.json").read_text())["docs"]
     texts = {section["location"]: section["text"] for section in sections}
-    for name, command in commands(typer.main.get_command(make_app()), "convoy"):
+    for name, command in leaf_commands("convoy", root_context().command):
         text = texts[f"reference/commands.html#{name.replace(' ', '-')}"]
         options = [
             option for parameter in command.params if not parameter.hidden for option in parameter.opts

@@ -30,7 +30,7 @@ def acl(
 ) -> None:
     """Print the rights that each process needs in Kafka.
 
-    They are commands of kafka-acls.sh. The settings of an administrator are read from admin.properties.
+    The output is a script that calls kafka-acls.sh, with an administrator's settings from admin.properties.
 
     ```sh
     convoy acl | sh

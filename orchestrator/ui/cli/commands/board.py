@@ -46,8 +46,8 @@ def board(
 ) -> None:
     """Follow and steer a fleet in the browser, until you press Ctrl-C.
 
-    The link that it prints holds a random token, unless CONVOY_BOARD_TOKEN sets one. If no fleet is
-    running, one is started. The jobs that you start on the board go on without it.
+    The link that it prints contains a random token, unless CONVOY_BOARD_TOKEN sets one. If no fleet is
+    running, one is started. Jobs that you start on the board continue after it is closed.
 
     ```sh
     convoy board

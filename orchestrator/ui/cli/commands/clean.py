@@ -46,9 +46,9 @@ def clean(
     yes: Annotated[bool, typer.Option("--yes", help="Don't ask for confirmation.")] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Show what the fleet's data and the caches take, and remove what no open job needs.
+    """Show the disk use of the fleet's data and caches, and remove all that no open job needs.
 
-    The next job makes the caches again. The worktrees of `convoy open` are removed unless they have unsaved
+    The next job refills the caches. The worktrees of `convoy open` are removed unless they have unsaved
     work. Your own working tree and your branches are never touched.
 
     ```sh

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.cli.common import print_note
 def container(
     command: Annotated[list[str], typer.Argument(help="A command of convoy, with its options.")],
 ) -> None:
-    """Run a command, and its whole fleet, in podman or Docker: for a machine without the sandbox.
+    """Run a command and its fleet in Podman or Docker, on a machine without the sandbox.
 
     The container has this repository, your keys and your git identity. Its image is built at the first use.
 

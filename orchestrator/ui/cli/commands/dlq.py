@@ -27,7 +27,7 @@ LetterId = Annotated[str, typer.Argument(metavar="ID", help="PARTITION/OFFSET, a
 
 
 def list_letters(
-    everything: Annotated[bool, typer.Option("--all", help="Also those that were retried.")] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Also list those that were retried.")] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """List the dead letters that were not retried yet.
@@ -95,7 +95,7 @@ def retry_letters(
         list[str] | None,
         typer.Argument(metavar="ID…", help="PARTITION/OFFSET, as `convoy dlq list` shows them."),
     ] = None,
-    everything: Annotated[bool, typer.Option("--all", help="All that were not retried yet.")] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Retry all that were not retried yet.")] = False,
 ) -> None:
     """Write dead letters back to their topics, so that they are handled again.
 
@@ -122,13 +122,13 @@ def retry_letters(
 
 def skip_record(
     topic: Annotated[str, typer.Argument(help="The topic, with its prefix.")],
-    partition: Annotated[int, typer.Argument(min=0)],
-    offset: Annotated[int, typer.Argument(min=0)],
+    partition: Annotated[int, typer.Argument(min=0, help="The partition that has stopped.")],
+    offset: Annotated[int, typer.Argument(min=0, help="The record's offset.")],
     yes: Annotated[bool, typer.Option("--yes", help="Don't ask for confirmation.")] = False,
 ) -> None:
     """Skip a record that stops its partition, because this version doesn't know its schema.
 
-    An upgrade loses nothing. Skipping loses the record for good, for all processes.
+    Prefer to upgrade codeconvoy, which loses nothing. A skipped record is lost for all processes, for good.
 
     ```sh
     convoy dlq skip convoy.events 3 1042

@@ -22,7 +22,7 @@ def doctor(
         list[str] | None,
         typer.Argument(
             metavar="[PROCESS]...",
-            help="What this user of Kafka is to run, as for `convoy acl`. Default: everything.",
+            help="Check Kafka's rights for these processes, as in `convoy acl`. Default: all.",
         ),
     ] = None,
     call_models: Annotated[
@@ -30,7 +30,7 @@ def doctor(
     ] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Check what a fleet needs on this machine.
+    """Check that this machine has everything that a fleet needs.
 
     Each problem is listed with its remedy. The exit code is 1 if something is broken.
 

@@ -49,7 +49,7 @@ def forget(
     workspace: Annotated[
         str,
         typer.Argument(
-            help="Its name, as in `convoy jobs -o json`.",
+            help="The workspace's name, as in `convoy jobs -o json`.",
             callback=not_empty("WORKSPACE", "Name one, as `convoy jobs -o json` does"),
         ),
     ],
@@ -65,8 +65,8 @@ def forget(
 ) -> None:
     """Erase a workspace from Redis, and with --topics from Kafka.
 
-    Without --topics the logs stay, and a rebuild restores what they hold: Kafka can't delete single records.
-    So new jobs need a workspace of another name. With --topics, this machine's caches of repositories and
+    Without --topics the logs stay, and a rebuild restores the workspace: Kafka can't delete single records.
+    New jobs then need a workspace of another name. With --topics, this machine's caches of repositories and
     a local fleet's logs are erased, too. Git branches and backups are never touched.
 
     ```sh

@@ -87,8 +87,8 @@ def cancel_job(
 ) -> None:
     """Cancel a job, or stop one task.
 
-    What has landed stays on the branch. A stopped task keeps its edits for `convoy retry`, and its job goes
-    on. The exit code is 1 if the job or task has ended otherwise.
+    Changes that have landed stay on the branch. A stopped task keeps its edits for `convoy retry`, and its
+    job continues. The exit code is 1 if the job or task has ended in another way.
 
     ```sh
     convoy cancel 5f0c --reason "wrong branch"

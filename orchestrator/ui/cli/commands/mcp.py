@@ -16,7 +16,8 @@ def mcp(
 ) -> None:
     """Let your own coding agent start and follow jobs, as an MCP server on stdin and stdout.
 
-    The agent keeps to the budget and the commands of convoy.toml. Votes and pilots stay with you.
+    The budget and the commands of convoy.toml apply to its jobs. Only you can decide split votes and approve
+    pilots.
 
     ```sh
     convoy mcp --install

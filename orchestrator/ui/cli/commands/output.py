@@ -33,7 +33,9 @@ def show_output(
     task: Annotated[
         str | None,
         typer.Option(
-            metavar="ID", help="Only this task.", callback=not_empty("--task", "`convoy tasks` lists the ids")
+            metavar="ID",
+            help="Print only the output of this task.",
+            callback=not_empty("--task", "`convoy tasks` lists the ids"),
         ),
     ] = None,
     output: OutputOption = Output.TEXT,

@@ -36,7 +36,7 @@ def plan(
     file: Annotated[
         Path | None, typer.Option(metavar="PATH", help="The new job file. Default: plan.yaml, plan-2.yaml, …")
     ] = None,
-    job: Annotated[str, typer.Option(metavar="ID", help="Write the plan that this job has made.")] = "",
+    job: Annotated[str, typer.Option(metavar="ID", help="Save the plan of this earlier job instead.")] = "",
     agent: AgentOption = None,
     check: CheckOption = None,
     prepare: PrepareOption = None,

@@ -60,7 +60,7 @@ def fix(
         str | None,
         typer.Argument(
             metavar="[PR]",
-            help="Its number or URL. Default: the latest.",
+            help="The pull request's number or URL. Default: the latest.",
             callback=not_empty("PR", "Give its number or URL"),
         ),
     ] = None,
@@ -70,12 +70,13 @@ def fix(
         typer.Option(
             min=0,
             metavar="DOLLARS",
-            help="For all rounds; 0: no limit. Default: the job's again, else 10 for --watch.",
+            help="For all fixes; 0: no limit. Default: as for the job, or else 10 with --watch.",
         ),
     ] = None,
-    rounds: Annotated[int, typer.Option(min=1, metavar="N", help="The most jobs that are started.")] = 5,
+    rounds: Annotated[int, typer.Option(min=1, metavar="N", help="The most jobs to start for fixes.")] = 5,
     interval: Annotated[
-        float, typer.Option(min=1, max=3_600, metavar="SECONDS", help="Between two polls.")
+        float,
+        typer.Option(min=1, max=3_600, metavar="SECONDS", help="The time between two polls of the forge."),
     ] = 30,
     trust: TrustOption = None,
     allow_ci_changes: AllowCiOption = False,

@@ -73,7 +73,7 @@ def orchestrator(
 def projector(
     instance: InstanceOption = None, metrics_port: MetricsOption = None, supervised: SupervisedOption = False
 ) -> None:
-    """Run the projector, which prepares the files for agents.
+    """Run the projector, which keeps the workspaces' files in Redis for agents.
 
     ```sh
     convoy projector --metrics-port 9101

@@ -15,9 +15,9 @@ NAMED = 3
 def rebuild_projection(output: OutputOption = Output.TEXT) -> None:
     """Rebuild the state in Redis from the logs.
 
-    It is compared with the present state. The fleet can keep running.
+    The new state is compared with the present one, and replaces it. The fleet can keep running.
 
-    The exit code is 1 if the present state was wrong. It has been replaced then.
+    The exit code is 1 if the two differed.
 
     ```sh
     convoy rebuild

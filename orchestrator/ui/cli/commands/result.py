@@ -38,8 +38,8 @@ if TYPE_CHECKING:
 def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:
     """Show what a job, or one of its goals, has changed.
 
-    Its retries and follow-ups are included, and then the edits of its running agents. Other work that
-    `convoy apply` would bring is named first.
+    The diff includes the job's retries and follow-ups, and ends with the edits of its running agents. If
+    `convoy apply` would also merge other work, that work is listed first.
 
     ```sh
     convoy diff
@@ -90,13 +90,14 @@ def _print_extras(heading: str, extras: Sequence[str]) -> None:
 
 def apply_job(
     job: JobId = None,
-    squash: Annotated[bool, typer.Option("--squash", help="Make one commit of it.")] = False,
+    squash: Annotated[bool, typer.Option("--squash", help="Squash the result into one commit.")] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Merge the result of a job into the current branch.
 
-    If other jobs would come along, a terminal asks first, and offers this job alone. Nothing is done if that
-    would touch uncommitted work. Conflicts are left as git leaves them, and the exit code is then 1.
+    If the result branch also has the work of other jobs, you are asked at a terminal, and can take this job
+    alone. Nothing is done if the merge would touch uncommitted work. Conflicts are left as git leaves them,
+    and the exit code is then 1.
 
     ```sh
     convoy apply

@@ -30,7 +30,7 @@ def retry_job(
     ] = None,
     rule: Annotated[
         list[str] | None,
-        typer.Option(metavar="TEXT", help="A rule for all agents of the job. Can be repeated."),
+        typer.Option(metavar="TEXT", help="A rule for all agents of the job. May be repeated."),
     ] = None,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
@@ -38,7 +38,7 @@ def retry_job(
     """Continue the unfinished tasks of a job, or one task.
 
     Coding agents continue from their edits and conversations. If no fleet is running, one is started.
-    The exit code is 0 if all work is done, else 1. For a task of a running job, the command returns at once.
+    The exit code is 0 if all work is done, else 1. For a task of a running job, the command doesn't wait.
 
     ```sh
     convoy retry

@@ -44,12 +44,14 @@ def run(
 ) -> None:
     """Run a job, and watch it to its end.
 
-    Each goal gets a coding agent of its own. All work on the repository of this directory at
-    the same time, and the result is one branch.
+    Each goal gets a coding agent of its own. The agents work concurrently on the repository of this
+    directory, and the result is one branch.
 
-    Without `convoy up`, a fleet is started, and stops when it is idle. Ctrl-C then publishes what has
-    landed, and `convoy retry` continues.
-    `convoy init` saves the options for goals in convoy.toml. Options override that file, and a job file.
+    If no fleet is running, one is started, and stops when it is idle. On such a fleet, Ctrl-C cancels the job
+    and publishes the changes that have landed. `convoy retry` continues the job.
+
+    Goals take their defaults from convoy.toml, which `convoy init` writes. Options override both convoy.toml
+    and a job file.
 
     The exit code is 0 if the job succeeded, else 1.
 
@@ -84,7 +86,7 @@ def submit_job(
 ) -> None:
     """Submit a job, and print its id.
 
-    Without `convoy up`, a fleet is started, and stops when it is idle.
+    If no fleet is running, one is started, and stops when it is idle.
 
     ```sh
     convoy submit job.yaml --dry-run

@@ -57,7 +57,7 @@ _LINGERING = "on demand, and idle; it stops in {left}, or on `convoy down`"
 
 
 def status(output: OutputOption = Output.TEXT) -> None:
-    """Show the fleet, its open jobs with what they need of you, and the latest ended ones.
+    """Show the fleet, its open and latest jobs, and anything that waits for you.
 
     ```sh
     convoy status

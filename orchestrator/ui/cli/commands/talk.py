@@ -35,7 +35,7 @@ FollowUpBudget = Annotated[
     typer.Option(
         min=0,
         metavar="DOLLARS",
-        help="If the job has ended: the budget of the follow-up; 0: no limit. Default: the job's again.",
+        help="The follow-up's budget, if the job has ended; 0: no limit. Default: as for the job.",
     ),
 ]
 

@@ -61,7 +61,7 @@ def tasks(
     state: Annotated[TaskFilter, typer.Option(help="Only the tasks in this state.")] = TaskFilter.ALL,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """List the tasks of a job, and what delays them.
+    """List the tasks of a job, with the reason for each delay.
 
     ```sh
     convoy tasks
@@ -102,11 +102,11 @@ def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
 def show(
     task: TaskId = None,
     prompts: Annotated[
-        bool, typer.Option("--prompts", help="Show prompts and replies, while they are kept.")
+        bool, typer.Option("--prompts", help="Show prompts and replies, if they are still stored.")
     ] = False,
     diff: Annotated[
         bool,
-        typer.Option("--diff", help="Print only the edits of its coding agent, or those that it reviews."),
+        typer.Option("--diff", help="Print only the task's edits; for a review, the edits under review."),
     ] = False,
     output: OutputOption = Output.TEXT,
     follow: Annotated[
@@ -199,9 +199,9 @@ def _show_diff(task: str | None, output: Output) -> None:
 
 
 def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> None:
-    """Propose the edits of a failed or cancelled task.
+    """Try to land the edits that a failed or cancelled task has left.
 
-    The exit code is 0 if it lands, else 1.
+    The exit code is 0 if they land, else 1.
 
     ```sh
     convoy task rescue 5f0c81

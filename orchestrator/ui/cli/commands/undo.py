@@ -25,14 +25,14 @@ from codeconvoy.orchestrator.ui.cli.common import (
 def undo_job(
     job: JobOrTaskId = None,
     files: Annotated[
-        list[str] | None, typer.Option("--file", help="Only this file; can be repeated.")
+        list[str] | None, typer.Option("--file", help="Undo only this file. May be repeated.")
     ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Take back the changes of a job, or of one of its goals.
 
-    Changes of others stay. The gate checks the rest, which is published to the result branch. If your own
-    branch has the work, a terminal offers to take it out.
+    The changes of other jobs and goals stay. The result passes the gate, and is published to the result
+    branch. If you have already applied the work, you are asked at a terminal whether to revert it there too.
 
     ```sh
     convoy undo

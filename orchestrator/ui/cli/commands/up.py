@@ -55,7 +55,8 @@ def up(
         ),
     ] = None,
     separate: Annotated[
-        bool, typer.Option("--separate", help="Start a process for each component, instead of two for all.")
+        bool,
+        typer.Option("--separate", help="Give each component its own process. By default, all share two."),
     ] = False,
     no_view: Annotated[bool, typer.Option("--no-view", help="Print lines instead of a live view.")] = False,
     supervised: SupervisedOption = False,
@@ -63,7 +64,7 @@ def up(
 ) -> None:
     """Start a fleet on this machine, until you press Ctrl-C or run `convoy down`.
 
-    If no broker and no Redis are set, they are started, too. Commands that you run in the same directory, or
+    Kafka and Redis are started too, unless they are set. Commands that you run in the same directory, or
     anywhere in the same git repository, find the fleet.
 
     ```sh

@@ -38,7 +38,7 @@ def why(
     workspace: WorkspaceOption = None,
     at: AtOption = None,
     prompt: Annotated[
-        bool, typer.Option("--prompt", help="Show prompts and replies, while they are kept.")
+        bool, typer.Option("--prompt", help="Show prompts and replies, if they are still stored.")
     ] = False,
     output: OutputOption = Output.TEXT,
     branch: Annotated[str | None, typer.Option(hidden=True)] = None,

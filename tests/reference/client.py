@@ -1,0 +1,96 @@
+"""Turns the signatures and docstrings of the Python client into Markdown."""
+
+import ast
+import dataclasses
+import enum
+import inspect
+import re
+import textwrap
+
+from codeconvoy.orchestrator import client
+from codeconvoy.orchestrator.actions.take_over import Opened
+from codeconvoy.orchestrator.client import AsyncClient, JobOptions
+from codeconvoy.orchestrator.views.history.history import Causes
+from tests.reference.commands import root_context
+from tests.reference.json_output import member_meanings
+from tests.reference.markdown import code_list, table
+from tests.support.avro_schemas import field_docs
+
+WIDTH = 100
+
+
+def paragraphs():
+    yield "## The client"
+    yield inspect.getdoc(AsyncClient)
+    for node in _definition(AsyncClient).body:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not re.match("_[a-z]", node.name):
+            yield "### `Client`" if node.name == "__init__" else f"### `Client.{node.name}`"
+            yield f"```python\n{_signature(node)}\n```"
+            yield ast.get_docstring(node)
+    yield "## `JobOptions`"
+    yield inspect.getdoc(JobOptions)
+    yield "The reference of [`convoy run`](commands.md#convoy-run) has more on each option."
+    yield table(("keyword", "type", "meaning"), _option_rows())
+    exported = [getattr(client, name) for name in client.__all__]
+    yield "## Results"
+    for cls in (*filter(dataclasses.is_dataclass, exported), Opened, Causes):
+        yield f"### `{cls.__name__}`"
+        yield inspect.getdoc(cls)
+        yield table(("attribute", "type", "meaning"), _attribute_rows(cls))
+    for cls in (cls for cls in exported if isinstance(cls, enum.EnumType)):
+        yield f"### `{cls.__name__}`"
+        yield f"{inspect.getdoc(cls)} The members are strings."
+        meanings = member_meanings(cls)
+        rows = ((f"`{member.name}`", f"`{member.value}`", meanings[member.value]) for member in cls)
+        yield table(("member", "value", "meaning"), rows)
+    yield "## Errors"
+    errors = sorted((cls for cls in exported if issubclass(cls, Exception)), key=lambda cls: len(cls.__mro__))
+    yield table(("class", "meaning", "attributes"), map(_error_row, errors))
+
+
+def _definition(cls):
+    return ast.parse(textwrap.dedent(inspect.getsource(cls))).body[0]
+
+
+def _signature(method):
+    """Return a method as `Client` has it: blocking, and without `self`."""
+    arguments = ast.unparse(method.args).removeprefix("self").removeprefix(", ")
+    arguments = arguments.replace("OnNote", "Callable[[str], None]").replace("=", " = ").replace("'", '"')
+    result = re.sub(r"AsyncGenerator\[(\w+), None\]", r"Iterator[\1]", _annotation(method.returns))
+    name = "Client" if method.name == "__init__" else method.name
+    result = name if name == "Client" else result
+    line = f"def {name}({arguments}) -> {result}: ..."
+    return line if len(line) <= WIDTH else f"def {name}(\n    {arguments}\n) -> {result}: ..."
+
+
+def _annotation(node):
+    return ast.unparse(node).replace("'", "")
+
+
+def _type_cell(node):
+    return code_list(_annotation(node).split(" | "))
+
+
+def _option_rows():
+    options = root_context().command.commands["run"].params
+    helps = {flag[2:].replace("-", "_"): option.help for option in options for flag in option.opts}
+    for node in _definition(JobOptions).body:
+        if isinstance(node, ast.AnnAssign):
+            yield f"`{node.target.id}`", _type_cell(node.annotation), helps[node.target.id]
+
+
+def _attribute_rows(cls):
+    meanings = field_docs(cls)
+    for node in _definition(cls).body:
+        if isinstance(node, ast.AnnAssign):
+            name, annotation, meaning = node.target.id, node.annotation, meanings.get(node.target.id)
+        elif isinstance(node, ast.FunctionDef) and isinstance(getattr(cls, node.name), property):
+            name, annotation, meaning = node.name, node.returns, ast.get_docstring(node)
+        else:
+            continue
+        yield f"`{name}`", _type_cell(annotation), meaning or ""
+
+
+def _error_row(cls):
+    parameters = list(inspect.signature(cls).parameters) if "__init__" in vars(cls) else []
+    return f"`{cls.__name__}`", inspect.getdoc(cls), ", ".join(f"`{name}`" for name in parameters)

@@ -1,0 +1,1083 @@
+"""The JSON that each command prints, for docs/reference/json.md. The page lists the shapes in this order.
+
+A shape with a `source` is a class that the product prints as it is. Its keys and types are read from that
+class, and so is each meaning that is not given here. The other shapes describe dicts that a command builds.
+tests/e2e/test_json_output.py compares all of them with real output.
+"""
+
+from __future__ import annotations
+
+from typing import Literal, NotRequired
+
+from codeconvoy.orchestrator.actions import apply, take_over
+from codeconvoy.orchestrator.admin.audit.report import Check
+from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
+from codeconvoy.orchestrator.admin.operations import doctor_findings, rebuild, rights
+from codeconvoy.orchestrator.views import campaign, decisions, waiting
+from codeconvoy.orchestrator.views.conflict_sides import Side
+from codeconvoy.schemas import (
+    dead_letters,
+    events,
+    findings,
+    job_facts,
+    job_spec,
+    messages,
+    problems,
+    results,
+)
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.job import state
+from codeconvoy.schemas.job.campaign import progress
+from codeconvoy.schemas.job.written_tests import KeptTests
+from codeconvoy.schemas.roles import RoleKind
+from codeconvoy.schemas.votes import Ballot
+from codeconvoy.schemas.workspace import state as workspace_state
+from codeconvoy.workers.git.forge.protocol import PullRequestState
+from codeconvoy.workers.llm import prompt_store, provider
+
+SHAPES = []
+
+
+class Shape:
+    """A JSON object, or an enum. Each attribute is a key: its annotation the type, its value the meaning."""
+
+    def __init_subclass__(cls, source=None):
+        cls.source_class = source
+        SHAPES.append(cls)
+
+
+Encoding = Literal["utf-8", "base64"]
+Undone = Literal["undone", "partly undone"]
+
+
+# Jobs
+
+
+class Job(Shape):
+    """A job at one moment."""
+
+    job_id: str = "The job's id."
+    status: JobStatus = "Whether the job is running, or how it has ended."
+    undone: UndoneWork | None = "The work that `convoy undo` has taken back, if any."
+    ended: bool = "Whether the status is final."
+    reason: str = "Why the job has ended with this status."
+    goal: str = "The goal of the whole job; empty if only its tasks have goals."
+    repository: str = "The path or URL of the repository."
+    workspace: str = "The name of the workspace."
+    directory: str = "The folder in which agents, `prepare` and the check start; empty for the root."
+    preflight: CheckResult | None = "The trial of `prepare` and the check before any agent started."
+    last_check: CheckResult | None = "The latest check at the job's end. The gate's runs are not included."
+    fresh_check: bool = "Whether the job succeeds only after `prepare` and the check pass from scratch."
+    prepare_runs: list[PrepareRun] = "The latest runs of `prepare`."
+    start: str = "A sentence on the commit and the branch that the job starts from."
+    submitted_at: int = "The time of the submission."
+    updated_at: int = "The time of the job's latest record."
+    elapsed_seconds: float = "The time from the submission to the end, or to now."
+    units: dict[state.Stage, int] = "The number of goals or files in each stage, such as `review` or `done`."
+    tasks: dict[str, dict[TaskStatus, int]] = "The number of tasks, by role and then by status."
+    skipped: list[SkippedFile] = "The files that the job names but can't edit."
+    conflicts: dict[str, events.Strategy] = "The strategy at work on each open conflict, by file or goal."
+    changed: dict[str, int] = "The number of changed files, by role."
+    new_files: list[str] = "The files that coding agents have created."
+    ignored_files: list[IgnoredFile] = "The files that agents have written, but git ignores."
+    tests: TestCounts = "The test files that a job of bulk edits has asked for and kept."
+    overlaps: list[TaskOverlap] = "The places in which an agent wrote over the work of others."
+    troubles: list[Trouble] = "The causes that delay tasks, or made them fail."
+    warnings: list[str] = "Warnings, such as requests that an agent's sandbox has refused."
+    answers: list[Answer] = "The final messages of agents that answered a goal or edited nothing."
+    plan: list[PlannedTask] | None = "The tasks that the planner has made, if there is one."
+    questions: list[OpenQuestion] = "The agents' questions that wait for `convoy answer`."
+    decisions: list[Decision] = "The changes that wait for `convoy approve` or `convoy reject`."
+    retry_of: str = "The id of the job that this one continues, if any."
+    rules: list[str] = "The rules that users have given to all agents."
+    budget: Budget | None = "The job's limits."
+    spent: Spending | None = "The cost so far; null if the job has no budget and no known cost."
+    tally: Tally = "Counts of changes, conflicts, reviews and tests."
+    branch: str = "The result branch; empty until commits are published on it."
+    commit: str = "The commit that has passed the job's check, or else the tip of the branch."
+    base_commit: str = "The commit from which the branch starts."
+    commits: int = "The number of commits on top of `base_commit`, including those of earlier jobs."
+    red_branch: str = "The branch with landed changes that fail the check, if there is one."
+    pull_request: PullRequest | None = "The pull request, once a job that has one has ended."
+    commands: list[str] = "Commands that continue or publish the work of a job that has ended."
+    left_in_queue: list[str] = "The ids of the tasks that were cancelled while they waited for the gate."
+    weakened: list[TaskFinding] = "The tests, or parts of the check, that landed changes have weakened."
+    changed_tests: list[str] = "The tests that agents have adapted to the code without weakening them."
+    campaign: Campaign | None = "The progress of a campaign; null for other jobs."
+    facts: int = "The number of the job's records on the log. It grows with every update."
+    paused: str = "Why the job can't run at present; empty if it can."
+    paused_seconds: float = "The total time for which the job was paused."
+
+
+class WatchedJob(Job):
+    """A job that a command follows. A line is printed after each update, and the last one has the result."""
+
+    gate: Gate | None = "The state of the gate; null if the job has none."
+
+
+class JobStatus(Shape, source=job_facts.JobStatus):
+    """The status of a job. All values but the first two are final."""
+
+    RUNNING = "The job is at work."
+    ENDING = "No more work starts. The job is finishing, for example by publishing its branch."
+    SUCCEEDED = "All work is done, and is on the branch."
+    PARTIAL = "Only a part of the work is done."
+    FAILED = "The job has failed; its reason says why."
+    CANCELLED = "A user has cancelled the job."
+    BUDGET_EXHAUSTED = "The budget was used up before the work was done."
+    TIMED_OUT = "The job's deadline has passed."
+
+
+class UndoneWork(Shape):
+    """The changes of a job that `convoy undo` has taken back."""
+
+    status: Undone = "Whether all of the job's changes were taken back."
+    files: list[str] = "The files in which changes were taken back."
+    left: list[str] = "The files that still have changes of the job."
+    tasks: dict[str, Undone] = "The same status for each affected task, by its id."
+
+
+class CheckResult(Shape, source=results.Checked):
+    """A run of the job's check, in the preflight or at the job's end."""
+
+    passed = "Whether the check has passed."
+    executed = "Whether the command could be run at all."
+    exit_code = "The command's exit code."
+    detail = "The end of the command's output."
+    reason = "The verdict of a preflight, or the cause of a failed final check."
+    remedy = "What to do if the preflight has failed."
+    snapshot = "The number of the change whose files were checked; -1 if it was not recorded."
+    is_red = "Whether the preflight's check ran to its end and failed."
+    checks_nothing = "Whether it failed without naming tests, and so can't show what a change breaks."
+    seconds = "The duration of the preflight's check."
+    is_remembered = "Whether the run was skipped because the same files have passed before."
+    earlier_failure = "If the check has passed, but failed on the same files before: the cause."
+    cause = "One line on why the preflight's check has failed."
+
+
+class PrepareRun(Shape, source=state.PrepareRun):
+    number = "The number of the run within the job, from 1."
+    task_id = "The task for which it ran."
+    round = "The round of that task."
+
+
+class SkippedFile(Shape):
+    """A file that a job names but can't edit."""
+
+    path: str = "The file."
+    reason: str = "Why it can't be edited."
+
+
+class IgnoredFile(Shape):
+    """A file that an agent has written and git ignores. It is in the task's draft, but not on the branch."""
+
+    task_id: str = "The task whose draft has the file."
+    path: str = "The file."
+
+
+class TestCounts(Shape, source=KeptTests):
+    asked = "The number of test files that were asked for."
+    missing = "The number of the other files, by cause."
+
+
+class Overlap(Shape, source=results.Overlap):
+    """A change that landed while an agent worked, and that the agent's version of a file lacked."""
+
+    path = "The file."
+    change = "The number of the change that was missing."
+    is_undone = "True if the agent removed the work despite a notice; false if it was merged back in."
+
+
+class TaskOverlap(Overlap):
+    """An overlap with its task."""
+
+    task_id: str = "The task whose agent wrote over the change."
+
+
+class Trouble(Shape, source=waiting.RoleTrouble):
+    role = "The role of the tasks."
+    tasks = "The number of tasks with this cause."
+    reason = "The cause."
+
+
+class Answer(Shape):
+    """The final message of a coding agent that has answered its goal, or explains why it edited nothing."""
+
+    task_id: str = "The task."
+    goal: str = "The task's goal."
+    answer: str = "The message."
+
+
+class PlannedTask(Shape, source=job_spec.TaskSpec):
+    """A task with the [fields of a job file](job-file.md#tasks)."""
+
+    role = "The role that does the task."
+    path = "The file to work on; empty if a coding agent finds the files."
+    kind = "Whether the task edits the file or writes tests for it."
+    goal = "The task's goal."
+    priority = "The task's priority; null if it has that of the job."
+
+
+class OpenQuestion(Shape):
+    """A question that waits for `convoy answer`."""
+
+    task_id: str = "The task whose agent asks."
+    question: int = "The number of the question within the task, from 1."
+    text: str = "The question."
+
+
+class Decision(Shape, source=decisions.OpenDecision):
+    job_id = "The job."
+    path = "The file, if the vote is about one file."
+    goal = "The author's goal."
+    ballots = "The reviewers' votes."
+    deadline = "The time at which the change is rejected if nobody has decided; 0 if it is not set yet."
+
+
+class Vote(Shape, source=Ballot):
+    approved = "The vote; null if the voter has failed."
+    comments = "The voter's comments, or the reason for its failure."
+    is_arbiter = "Whether the voter has decided a split vote."
+    task_id = "The task in which the vote was cast."
+
+
+class Budget(Shape, source=job_spec.Budget):
+    """The limits of a job. 0 means no limit."""
+
+    usd = "The most that model calls may cost, in dollars."
+    tokens = "The most tokens, input and output."
+    seconds = "The most time that model calls may take in total."
+    task_usd = "The cost at which a single task is stopped."
+
+
+class Spending(Shape):
+    """The model calls of a job. A call whose cost is unknown is counted at its worst case."""
+
+    usd: float = "The cost in dollars."
+    tokens: int = "The tokens, input and output; counted only if the job has a budget."
+    seconds: float = "The total duration of the calls; counted only if the job has a budget."
+    calls: int = "The number of calls; counted only if the job has a budget."
+    assumed_usd: float = "The part of `usd` that is assumed, because a price or the usage was unknown."
+
+
+class Tally(Shape, source=state.Tally):
+    """Counts of what has happened in a job."""
+
+    proposals = "Proposals by outcome, such as `landed`, `merged`, `unchanged`, `sent_back` or `refused`."
+    approvals = "Reviews that approved."
+    rejections = "Reviews that rejected."
+    tests_written = "Test files that testers have written."
+    tests_run = "Runs of those tests."
+
+
+class PullRequest(Shape, source=results.PullRequestLink):
+    """The pushed branch of a workspace, and its pull request."""
+
+    settings = "The remotes and the base branch."
+    number = "The pull request's number; 0 if there is none yet, or the host is not a known forge."
+    is_draft = "Whether codeconvoy has last set it to be a draft. A person may have changed that since."
+    jobs = "The ids of the jobs that its description covers."
+    note = "A note, for example on a part of the description that was not updated."
+    problem = "Why the latest job could not push or update the pull request, with the remedy."
+
+
+class PullRequestSettings(Shape, source=job_spec.PullRequestSpec):
+    """The [fields of a job file](job-file.md#pull-request) with which a pull request was last updated."""
+
+    remote = "The remote that gets the pull request."
+    fork = "The remote that gets the branch."
+    base = "The branch to merge into."
+    title = "The title of a new pull request."
+    closes = "The issues that it closes."
+    allow_ci_changes = "Not kept from one job to the next."
+    allow_uncommitted = "Not kept from one job to the next."
+
+
+class IssueLink(Shape, source=job_spec.IssueLink):
+    issue = "The issue's number."
+
+
+class Feedback(Shape, source=job_spec.SentFeedback):
+    key = "The identifier of the comment or CI result."
+    task_id = "The task that is to fix it."
+
+
+class Finding(Shape, source=findings.CheckFinding):
+    kind = "How it was weakened."
+    name = "The test, file or line."
+    reason = "The reason that the agent gave; empty if it gave none."
+
+
+class TaskFinding(Finding):
+    """A finding with its task."""
+
+    task_id: str = "The task that made the change."
+
+
+class FindingKind(Shape, source=findings.FindingKind):
+    """The way in which a change weakens a test, the check or a campaign's finder."""
+
+    SKIPPED = "The test is now skipped."
+
+
+class Gate(Shape):
+    """The state of a workspace's [gate](../guides/gate.md)."""
+
+    queue: list[QueuedProposal] = "The proposals that wait for the check, the oldest first."
+    running: list[RunningCheck] = "The checks that are running."
+    green: int | None = "The number of the last change whose snapshot has passed the check."
+    red: int | None = "The number of the last change whose snapshot has failed, unless one has passed since."
+    runs: int = "The number of finished runs of the check."
+    flaky: int = "The number of times that the same files have failed and then passed."
+    flaky_tests: list[str] = "The tests that failed the last such time, if the check writes a report."
+
+
+class QueuedProposal(Shape, source=workspace_state.QueueEntry):
+    job_id = "The job."
+    task_id = "The task."
+    round = "The round of the task."
+    since = "The time at which it was proposed."
+
+
+class RunningCheck(Shape):
+    """A run of the gate's check that has not ended."""
+
+    head: int = "The number of the change on top of which the proposals are checked."
+    tasks: list[str] = "The ids of the tasks whose proposals are checked."
+    since: int = "The time at which the run began."
+
+
+class Campaign(Shape):
+    """The progress of a [campaign](../guides/campaigns.md)."""
+
+    until: str = "The finder's command."
+    start: int | None = "The number of problems at the start; null until the finder has run."
+    left: int | None = "The number of problems now; null until the finder has run."
+    revealed: int = "The sum of all rises of that number, as when a fix reveals further problems."
+    curve: list[CountPoint] = "The number of problems over time, in at most 200 points."
+    usd_per_problem: float | None = "The cost of one fix; null until the number has fallen."
+    forecast: Forecast | None = "The estimate for the rest; null before the first fix and after the last."
+    pilot: progress.Pilot = "The stage of the pilot. While it is `waiting`, `convoy approve` continues."
+    resisting: int = "The number of problems on which tasks have failed."
+    resisted: list[ResistingProblem] = "The first of those problems."
+    miscount: Miscount | None = "Set if the finder prints a total that differs from the problems read."
+    accepted: int = "The number of problems that users have accepted. No other count includes them."
+    silenced: list[TaskFinding] = "The places in which landed changes hide problems."
+
+
+class CountPoint(Shape, source=progress.CountPoint):
+    at = "The time."
+    left = "The number of problems."
+
+
+class Forecast(Shape, source=campaign.Forecast):
+    """An estimate for the remaining problems, if they are as hard as the fixed ones."""
+
+    usd = "The cost in dollars."
+    seconds = "The duration."
+
+
+class ResistingProblem(Shape, source=campaign.Resisted):
+    problem = "The problem."
+    task_id = "The task, which may belong to an earlier job."
+    reason = "Why the task has failed."
+
+
+class Problem(Shape, source=problems.Problem):
+    path = "The file, from the root of the repository; empty if the finder names none."
+    line = "The line; 0 if the finder names none."
+    column = "The column; 0 if the finder names none."
+
+
+class Miscount(Shape, source=progress.Miscount):
+    """Two counts of a finder's problems that differ."""
+
+    own_total = "The total that the finder has printed."
+    count = "The number of problems that codeconvoy has read from its output."
+
+
+# Starting and steering jobs
+
+
+class SubmittedJob(Shape):
+    """A job that has been handed to the fleet."""
+
+    job_id: str = "The job's id."
+    workspace: str = "The name of the workspace."
+    workspace_is_final: bool = "False if the fleet may still choose another workspace."
+    tasks: int = "The number of tasks; 0 if a planner or a finder is still to make them."
+
+
+class Preview(Shape):
+    """The work that a job would do."""
+
+    repository: str = "The path or URL of the repository."
+    commit: str = "The commit that the job's `ref` points to."
+    workspace: str = "The name of the workspace."
+    files: list[str] = "The files that the job selects."
+    absent: list[str] = "The named files that don't exist yet, and may be created."
+    skipped: list[SkippedFile] = "The files that the job names but can't edit."
+    tasks: list[PlannedTask] = "The tasks."
+    planner: str = "The role that would plan the tasks, if any."
+
+
+class CampaignPreview(Shape):
+    """The problems that a campaign would work on."""
+
+    repository: str = "The path or URL of the repository."
+    commit: str = "The commit that the job's `ref` points to."
+    workspace: str = "The name of the workspace."
+    problems: list[Problem] = "All problems that the finder lists."
+    accepted: int = "The number of further problems that users have accepted."
+    is_partial: bool = "Whether the finder has stopped early, so that there may be more problems."
+    own_total: int | None = "The total that the finder has printed, if it differs from the problems read."
+    tasks: list[CampaignTask] = "The tasks into which the problems would be split."
+
+
+class CampaignTask(Shape):
+    """A task that a campaign would start."""
+
+    title: str = "The task's title."
+    problems: list[Problem] = "The problems that its agent would be shown."
+    equal: int = "If the task is to find the common cause of equal messages: their number. Otherwise 0."
+
+
+class SavedPlan(Shape):
+    """A plan that has been written as a job file."""
+
+    job_id: str = "The job that made the plan."
+    file: str = "The absolute path of the job file."
+    plan: list[PlannedTask] = "The tasks."
+
+
+class FleetStatus(Shape):
+    """The fleet of this directory, and its jobs."""
+
+    fleet: Literal["on_demand", "standing", "external", "stopped"] = (
+        "`standing` is a fleet of `convoy up`; `external` is set by `CONVOY_KAFKA` and `CONVOY_REDIS`."
+    )
+    stops_in_seconds: float | None = "The time until an idle fleet on demand stops."
+    pid: int | None = "The process id of a local fleet."
+    board: str | None = "The link to the board, with its token, if one is running."
+    jobs: list[Job] = "The open jobs, and the latest ended ones."
+
+
+class Recipient(Shape):
+    """The running job that has received a message, a rule or a retry."""
+
+    job_id: str = "The job."
+    task_id: NotRequired[str] = "The task. The key is absent for a rule, which goes to all agents."
+
+
+class StoppedTask(Shape):
+    """The outcome of cancelling one task."""
+
+    job_id: str = "The job."
+    task_id: str = "The task."
+    status: TaskStatus = "The task's status now."
+    is_stopped: bool = "True if it is stopped, or will be unless it lands first; false if it ended otherwise."
+
+
+class CastVote(Shape):
+    """A person's decision on a split vote, or on a campaign's pilot."""
+
+    job_id: str = "The job."
+    task_id: str = "The arbiter's task; empty for a pilot."
+    approved: bool = "The decision."
+
+
+# Tasks
+
+
+class Task(Shape):
+    """A task at one moment."""
+
+    task_id: str = "The task's id."
+    job_id: str = "The job's id."
+    workspace: str = "The name of the workspace."
+    job_status: JobStatus = "The status of the job."
+    role: str = "The role that does the task."
+    path: str = "The file to work on; empty if a coding agent finds the files."
+    goal: str = "The task's goal."
+    id: str = "The task's `id` in the job file or the plan, if it has one."
+    needs: list[str] = "The `id` of each task that must be done first."
+    priority: int = "The task's priority."
+    round: int = "The present round, from 1."
+    status: TaskStatus = "What the task waits for, or how it has ended."
+    undone: str = "`undone` or `partly undone` after `convoy undo`; otherwise empty."
+    reason: str = "Why the task has this status, for example why it has failed."
+    is_stopped: bool = "Whether this one task was stopped, for example by `convoy cancel`."
+    escalated_from: str = "The role that failed at the task before this one took over, if any."
+    trouble: str = "The last failure that kept the task from being done, or its tests from passing."
+    changed: list[str] = "The files that its landed changes have edited."
+    answer: str = "The agent's final message, if it answers the goal or explains why nothing was edited."
+    question: Question | None = "The agent's question, while it has no answer."
+    messages: list[Message] = "The users' messages to the agent, the oldest first."
+    delivered: int = "The number of the last message that the agent has read."
+    deadline: int = "The time at which the present wait ends; 0 if there is none."
+
+
+class ListedTask(Task):
+    """A task in a list."""
+
+    waiting: str = "What the task waits for, such as another task or the gate, if `trouble` doesn't say it."
+
+
+class TaskDetails(Task):
+    """A task with its history."""
+
+    votes: list[Vote] = "All votes on the task's proposals, the oldest first."
+    calls: list[ModelCall] = "The model calls that are still stored."
+
+
+class TaskStatus(Shape, source=state.TaskStatus):
+    """The status of a task. The last four values mean that it has ended."""
+
+    DONE = "The task has succeeded."
+    FAILED = "The task has failed."
+    CANCELLED = "The task was stopped, or its job has ended first."
+    VOIDED = "The round was given up, and the detector has not confirmed that yet."
+
+
+class Question(Shape, source=messages.AgentQuestion):
+    number = "The number of the question within the task, from 1."
+    text = "The question."
+
+
+class Message(Shape, source=messages.UserMessage):
+    number = "The number of the message, from 1. The count continues in retries and follow-ups."
+    text = "The message."
+    by = "The sender."
+    is_follow_up = "Whether the task was already done when the message arrived."
+    is_rule = "Whether the message went to all agents of the job."
+
+
+class ModelCall(Shape, source=prompt_store.KeptCall):
+    at = "The time at which the call ended."
+    round = "The round of the task."
+    provider = "The provider."
+    model = "The model."
+    prompt = "The SHA-256 of the prompt as it was sent."
+    outcome = "Why the reply ended, or the kind of failure, or `cancelled`."
+    reason = "Why the call has failed, if it has."
+    usage = "The tokens and the cost."
+    usage_estimated = "Whether the usage is an estimate."
+    request_id = "The id that the model's server gave the request."
+    seconds = "The duration."
+    recorded = "Whether the reply to an earlier, equal prompt was reused at no cost."
+    kept: bool = "Whether the prompt is still stored."
+    asked: NotRequired[Prompt | None] = "The prompt. The key is present only with `--prompts` or `--prompt`."
+    answered: NotRequired[str | None] = "The reply. The key is present only together with `asked`."
+
+
+class Usage(Shape, source=events.Usage):
+    """The tokens and the cost of one or more model calls."""
+
+    provider = "The provider."
+    model = "The model."
+    tokens_in = "Input tokens."
+    tokens_cached = "Input tokens that were read from the provider's cache."
+    tokens_out = "Output tokens."
+    cost_usd = "The cost in dollars."
+    prompt_sha256 = "The SHA-256 of the prompt."
+
+
+class Prompt(Shape, source=prompt_store.KeptPrompt):
+    system = "The system prompt."
+    messages = "The conversation."
+    max_output_tokens = "The limit on the reply's length."
+    temperature = "The temperature, if one was set."
+    seed = "The seed, if one was set."
+    json_schema = "The schema that the reply had to follow, if any."
+
+
+class PromptMessage(Shape, source=provider.Message):
+    """One message of a prompt."""
+
+    role = "`user` or `assistant`."
+    content = "The text."
+
+
+class TranscriptEntry(Shape):
+    """One text in the conversation of a coding agent."""
+
+    at: int = "The time."
+    round: int = "The round of the task."
+    kind: Literal[*(kind.value for kind in prompt_store.EntryKind), "status"] = (
+        "A message to or from the agent, a tool call, its output, or a new status of the task."
+    )
+    text: str = "The text."
+
+
+class TaskPatch(Shape):
+    """The edits of one task's agent."""
+
+    task_id: str = "The task."
+    encoding: Encoding = "The encoding of `diff`."
+    diff: str = "The edits as `git diff` prints them."
+    missing: dict[str, str] = "The edited files that the diff lacks, each with the reason."
+
+
+class CommandOutput(Shape):
+    """The output of `prepare`, the check or tests in one round of a task."""
+
+    task_id: str = "The task."
+    round: int = "The round."
+    role: str = "The task's role."
+    about: str = "The task's file or goal, or `check`."
+    output: str = "The output."
+
+
+class Resolution(Shape):
+    """The outcome of a proposal that a person has made."""
+
+    answer: AnswerKind = "`landed` if the proposal has landed."
+    change: int = "The number of the change that has landed, or else of the workspace's latest change."
+    reason: str = "Why the proposal has not landed."
+    published: str = "A sentence on where the result is, or why it is not published; may be empty."
+
+
+class Rescue(Resolution):
+    """The outcome of proposing a task's draft."""
+
+    task_id: str = "The task."
+    check_output: str = "The end of the check's output, if the draft has failed at the gate."
+    weakened: list[Finding] = "The tests, or parts of the check, that the draft weakens."
+    missing: dict[str, str] = "The edited files that the proposal lacks, each with the reason."
+
+
+# Results
+
+
+class Diff(Shape):
+    """The changes of a job or of one goal, with those of its retries and follow-ups."""
+
+    job_id: str = "The last of the jobs that made the changes."
+    task_id: str = "A task of the goal; empty for the diff of a whole job."
+    files: list[str] = "The changed files."
+    is_undone: bool = "Whether `convoy undo` has taken all of the changes back."
+    encoding: Encoding = "The encoding of `diff`."
+    diff: str = "The changes as `git diff` prints them."
+    notes: list[str] = "Sentences on anything that the diff lacks, or includes in addition."
+    apply_also_brings: list[str] = "A phrase for each piece of other work that `convoy apply` would merge."
+    other_jobs: list[str] = "The ids of the jobs that this other work is from."
+    drafts: list[Draft] = "The edits of agents that have not landed."
+
+
+class Draft(Shape):
+    """The edits of a task that have not landed."""
+
+    task_id: str = "The task."
+    is_current: bool = "False if the agent may have made further edits since."
+    encoding: Encoding = "The encoding of `diff`."
+    diff: str = "The edits as `git diff` prints them."
+
+
+class Applied(Shape, source=apply.Applied):
+    """The outcome of merging a job's result into the current branch."""
+
+    job_id = "The job."
+    outcome = "After `conflicts`, the working tree has conflict markers, and nothing is committed."
+    conflicts = "The files with conflicts."
+    summary = "A sentence on the outcome."
+    notes = "Sentences on work that was left out or merged in addition, and on the next step."
+    other_jobs = "The ids of the other jobs whose work was merged too."
+
+
+class Worktree(Shape, source=take_over.Opened):
+    """A git worktree with the result of a job, or with the draft of a task."""
+
+
+class Undo(Shape):
+    """The outcome of taking back a job or a goal."""
+
+    change: int = "The number of the change that takes the work back."
+    summary: str = "The title of that change."
+    published: str = "A sentence on where the result is, or why it is not published."
+    still_on: str = "Your current branch, if it still has the work. `convoy apply` then takes it out."
+
+
+class Publication(Shape):
+    """The outcome of publishing a job again."""
+
+    published: str = "A sentence on where the result is, or why it is not published."
+
+
+class PullRequestFix(Shape):
+    """The outcome of working on the feedback of a pull request."""
+
+    pull_request: str = "The URL of the pull request."
+    state: PullRequestState = "The state of the pull request."
+    rounds: int = "The number of jobs that were started."
+    replies: int = "The number of replies that were posted."
+    spent_usd: float | None = "The cost in dollars; null if there is no budget."
+    stopped: str = "Why the command has stopped early; empty if it has not."
+    unsent_replies: int = "The number of replies that could not be posted."
+    skipped: list[str] = "A line for each source of feedback that could not be read, or is not for an agent."
+
+
+class Conflict(Shape):
+    """A conflict that waits for a person."""
+
+    workspace: str = "The name of the workspace."
+    job_id: str = "The job; empty for a commit or a rescued draft."
+    task_id: str = "The task."
+    round: int = "The round of the task."
+    path: str = "The task's file; empty for a commit, and if a coding agent has found the files."
+    files: list[str] = "The files that a coding agent has edited."
+    deadline: int = "The time at which the wait ends; 0 for never."
+    reason: str = "Why the conflict could not be resolved automatically."
+
+
+class ConflictDetails(Conflict):
+    """A conflict with both of its sides."""
+
+    summary: str = "The title of the proposal."
+    files: list[ConflictingFile] = "The conflicting files, as objects instead of paths."
+
+
+class ConflictingFile(Shape):
+    """A file that both sides of a conflict have changed."""
+
+    path: str = "The file."
+    reason: str = "Why it can't be merged."
+    diffs: dict[Side, list[str]] = "The lines of each side's diff: `ours` (the workspace) and `theirs`."
+
+
+# History
+
+
+class Explanation(Shape):
+    """The origin of one line."""
+
+    path: str = "The file."
+    line: int = "The line's number, from 1."
+    text: str = "The line."
+    change: Change = "The change that wrote the line."
+    goal: str = "The goal of the task that made the change."
+    job_status: JobStatus | None = "The status of its job; null if it belongs to none."
+    reads: list[str] = "The other files that the author had read."
+    overlaps: list[Overlap] = "The concurrent work that the author had written over."
+    usage: Usage | None = "The cost of the change."
+    before: list[Change] = "The earlier changes of the file that it builds on, the latest first."
+    reviews: list[Event] = "The reviews of the file that cover the change."
+    votes: list[Vote] = "The votes by which the change was accepted."
+    earlier_votes: list[Vote] = "The votes on earlier versions of the change."
+    tests: list[Event] = "The test runs of versions that include the change."
+    calls: list[ModelCall] = "The model calls that are still stored."
+
+
+class Change(Shape):
+    """A proposal that has landed."""
+
+    number: int = "The number of the change in its workspace, from 1."
+    job_id: str = "The job; empty if the change belongs to none."
+    task_id: str = "The task."
+    round: int = "The round of the task."
+    role: str = "The author's role."
+    agent_id: str = "The worker or person that made the change."
+    summary: str = "The title."
+    timestamp: int = "The time of the change."
+    snapshot: int = "The number of the last change that the author had seen."
+    commit: str = "The commit, if the change was imported from git."
+    merged_by: events.Strategy | None = "The strategy that resolved its conflict, if it had one."
+    rules: list[str] = "The rules that a structural merge has used."
+
+
+class FileState(Shape):
+    """A file as one change left it."""
+
+    workspace: str = "The name of the workspace."
+    path: str = "The file."
+    change: int = "The number of the last change of the file; 0 if it is as in the base commit."
+    deleted: bool = "Whether the file was deleted."
+    blob: str | None = "The id that git gives the content."
+    mode: events.Mode | None = "The kind of file."
+    encoding: Encoding = "The encoding of `content`."
+    content: str | None = "The content."
+
+
+class Event(Shape, source=events.Event):
+    """A fact about one file."""
+
+    event_id = "The event's id."
+    event_type = "What has happened."
+    workspace = "The name of the workspace."
+    file_path = "The file."
+    job_id = "The job; empty if the event belongs to none."
+    task_id = "The task."
+    round = "The round of the task."
+    agent_id = "The worker or person that made the proposal."
+    role = "The author's role."
+    timestamp = "The time. Order events by `proposal`, because clocks differ."
+    summary = "The title of the proposal."
+    usage = "The cost of the proposal."
+    payload = "The details, which depend on `event_type`."
+
+
+class EventType(Shape, source=events.EventType):
+    """The kind of an event."""
+
+    CODE_GENERATED = "A change has created the file."
+    CODE_MODIFIED = "A change has edited the file."
+    FILE_DELETED = "A change has deleted the file."
+    TEST_WRITTEN = "A tester has written the file."
+    CODE_REVERTED = "Earlier edits of the file were taken back."
+    FILE_IMPORTED = "A person has committed the file with git."
+    CONFLICT_DETECTED = "A proposal edits the file, which has changed since the proposal's snapshot."
+    RESOLUTION_FAILED = "That proposal could not be merged."
+    CONFLICT_RESOLVED = "That proposal was merged, and has landed."
+    REVIEW_SUBMITTED = "A reviewer has voted on the file."
+    TEST_EXECUTED = "The tests in the file were run."
+    CONTEXT_STALE = "The file has changed after the author of another change had read it."
+
+
+class FileChanged(Shape, source=events.FileChanged):
+    """The payload of an event that creates, edits or deletes a file."""
+
+    before = "The file before the change; null if it did not exist."
+    after = "The file after the change; null if it was deleted."
+
+
+class ConflictDetected(Shape, source=events.ConflictDetected):
+    strategy = "The strategy that is tried now."
+    number = "The number of this attempt, from 1."
+    tried = "The strategies that have failed."
+
+
+class ResolutionFailed(Shape, source=events.ResolutionFailed):
+    reason = "Why it could not be merged."
+    tried = "The strategies that have failed."
+
+
+class ConflictResolved(Shape, source=events.ConflictResolved):
+    before = "The file before the change; null if it did not exist."
+    after = "The file after the change; null if it was deleted."
+    strategy = "The strategy that has succeeded."
+    tried = "The strategies that have failed."
+
+
+class ReviewSubmitted(Shape, source=events.ReviewSubmitted):
+    approved = "The vote."
+    lens = "The aspect that the reviewer was asked to look at."
+    comments = "The reviewer's comments."
+
+
+class TestExecuted(Shape, source=events.TestExecuted):
+    outcome = "`passed`, `regressed` (fails here, passes on the base), `failed` (on both) or `not_executed`."
+    detail = "The end of the output."
+
+
+class ContextStale(Shape, source=events.ContextStale):
+    reader = "The number of the change whose author had read the older version."
+
+
+class TreeEntry(Shape, source=events.Entry):
+    """A version of a file, as in a git tree."""
+
+    mode = "The kind of file."
+
+
+class FailedStrategy(Shape, source=events.Tried):
+    strategy = "The strategy."
+    reason = "Why it has failed."
+
+
+class Audit(Shape):
+    """The result of comparing all files, events, jobs and commits with the log of proposals."""
+
+    clean: bool = "Whether nothing differs."
+    counts: AuditCounts = "How much was compared."
+    differences: dict[Check, int] = "The number of differences, by [comparison](#comparison)."
+    first: list[Difference] = "The first 1,000 differences."
+
+
+class AuditCounts(Shape):
+    """The amounts that an audit has read."""
+
+    workspaces: int = "Workspaces."
+    changes: int = "Changes."
+    files: int = "Changed files."
+    events: dict[str, int] = "Events by type, without duplicates."
+    repeated: int = "Events that were written twice. Readers drop the duplicates."
+    answers: int = "Answers to rounds and to the ends of jobs."
+    jobs: dict[JobStatus, int] = "Jobs by status."
+    tasks: int = "Tasks."
+    commits: int = "Commits."
+    projection_fields: int = "Fields of the projection in Redis."
+    dead_letters: int = "Dead letters."
+
+
+class Difference(Shape):
+    """A difference that an audit has found."""
+
+    check: Check = "The comparison that has failed."
+    where: str = "The file, job or partition."
+    what: str = "A description of the difference."
+
+
+class Comparison(Shape, source=Check):
+    """A comparison that an audit makes. It reports a difference if the statement is false."""
+
+
+# Operations
+
+
+class Diagnosis(Shape, source=doctor_findings.Finding):
+    """The result of one check of `convoy doctor`."""
+
+    what = "The thing that was checked."
+    grade = "`bad` keeps a fleet from working; `note` limits only what it can do."
+    says = "The result."
+    remedy = "What to do about it."
+
+
+class ModelState(Shape, source=doctor_findings.ModelState):
+    breaker = "The state of the circuit breaker: `closed`, `open` or `half_open`."
+    requests_per_minute = "The present limit on requests; 0 if there is none."
+    tokens_per_minute = "The present limit on tokens; 0 if there is none."
+
+
+class Role(Shape):
+    """A role, and whether its worker could run on this machine."""
+
+    name: str = "The role's name."
+    kind: RoleKind = "The kind of work."
+    provider: str = "The provider; empty if none is set."
+    model: str = "The model; empty if none is set."
+    description: str = "One line on the role's purpose."
+    concurrency: int = "The number of tasks that one worker runs concurrently."
+    can_run: bool = "Whether it can run here."
+    reason: str = "Why it can't."
+    remedy: str = "What to do about it."
+
+
+class Grant(Shape, source=rights.Grant):
+    """The rights that one process needs in Kafka."""
+
+    process = "The process."
+    principal = "Its Kafka user."
+    rights = "Its rights."
+
+
+class Right(Shape, source=rights.Right):
+    operation = "The operation."
+    resource = "The kind of resource."
+    name = "The name of the resource, or the prefix."
+    pattern = "Whether `name` is a whole name or a prefix."
+
+
+class DeadLetter(Shape):
+    """A record that could not be handled."""
+
+    id: str = "`PARTITION/OFFSET` on the topic of dead letters."
+    key: str = "The record's key."
+    retried_to: str = "The topic to which it was written back; empty if it was not retried."
+    letter: DeadLetterOrigin = "The record's origin, and why it was given up."
+
+
+class DeadLetterDetails(DeadLetter):
+    """A dead letter with its content."""
+
+    value: str = "The record's bytes, in base64."
+
+
+class DeadLetterOrigin(Shape, source=dead_letters.DeadLetter):
+    topic = "The record's topic."
+    partition = "The record's partition."
+    offset = "The record's offset."
+    reason = "A code for the flaw; `poison` for a task that kept killing its worker or could not be done."
+    detail = "A description of the flaw."
+    attempts = "The number of attempts to handle the record."
+    timestamp = "The time at which it was given up."
+
+
+class Rebuild(Shape):
+    """The result of rebuilding the state in Redis from the logs."""
+
+    equal: bool = "Whether the previous state was right."
+    partitions: list[RebuiltPartition] = "The result for each partition."
+
+
+class RebuiltPartition(Shape, source=rebuild.Rebuilt):
+    projection = "The name of the projection."
+    partition = "The partition."
+    offset = "The offset up to which the new state has read the log."
+    compared = "False if there was no previous state to compare with."
+    differences = "The number of fields that differed."
+    fields = "The first of those fields."
+
+
+class Migration(Shape, source=MigrationSummary):
+    """The data that a migration has carried over or left out."""
+
+    prefix = "The prefix of the new topics."
+    workspaces = "The number of workspaces."
+    changes = "The number of changes."
+    jobs = "The number of jobs."
+    notes = "Notes for the operator."
+    left_out = "A line for each thing that could not be carried over."
+    has_newer_data = "Whether a later version has also stored data under the old prefix."
+
+
+class DiskUse(Shape):
+    """One kind of data on disk."""
+
+    name: str = "The kind of data."
+    paths: list[str] = "Its directories and files."
+    removed_bytes: int = "The space that was freed; 0 with `--dry-run`."
+    bytes: int = "The space that it takes now."
+
+
+class Erasure(Shape):
+    """The result of erasing a workspace."""
+
+    workspace: str = "The name of the workspace."
+    erased: dict[str, int] = "The number of erased things, by kind."
+    left: list[str] = "A line for each place in which data remains."
+
+
+OUTPUTS = (
+    (("run", "watch"), "a line for each update", WatchedJob),
+    (("retry", "tell", "answer", "plan", "pr fix"), "while it follows a job", WatchedJob),
+    (("cancel",), "for a running job, unless `--no-wait` is given", WatchedJob),
+    (("submit",), "", SubmittedJob),
+    (("run",), "with `--detach`", SubmittedJob),
+    (("run", "submit"), "with `--dry-run`", Preview),
+    (("run", "submit"), "with `--dry-run`, for a campaign", CampaignPreview),
+    (("plan",), "as its last line", SavedPlan),
+    (("status",), "", FleetStatus),
+    (("jobs",), "", list[Job]),
+    (("retry", "tell", "answer"), "if a running job takes the request", Recipient),
+    (("cancel",), "for a task", StoppedTask),
+    (("approve", "reject"), "", CastVote),
+    (("tasks",), "", list[ListedTask]),
+    (("task show",), "", TaskDetails),
+    (("task show",), "with `--follow`, a line for each entry", TranscriptEntry),
+    (("task show",), "with `--diff`", TaskPatch),
+    (("task rescue",), "", Rescue),
+    (("output",), "a line for each round", CommandOutput),
+    (("diff",), "", Diff),
+    (("apply",), "", Applied),
+    (("open",), "", Worktree),
+    (("undo",), "", Undo),
+    (("publish",), "", Publication),
+    (("pr fix",), "as its last line", PullRequestFix),
+    (("conflicts list",), "", list[Conflict]),
+    (("conflicts show",), "", ConflictDetails),
+    (("conflicts resolve",), "", Resolution),
+    (("why",), "", Explanation),
+    (("state",), "", FileState),
+    (("log",), "", list[Event]),
+    (("audit",), "", Audit),
+    (("doctor",), "", list[Diagnosis]),
+    (("roles",), "", list[Role]),
+    (("acl",), "", list[Grant]),
+    (("dlq list",), "", list[DeadLetter]),
+    (("dlq show",), "", DeadLetterDetails),
+    (("rebuild",), "", Rebuild),
+    (("migrate",), "", Migration),
+    (("clean",), "", list[DiskUse]),
+    (("forget",), "", Erasure),
+)
+"""The commands, the condition under which they print a value, and the value's type."""

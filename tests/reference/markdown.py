@@ -1,0 +1,27 @@
+"""The pieces of Markdown that all generated pages use."""
+
+import re
+
+from tests.support.avro_schemas import one_line
+
+
+def table(header, rows):
+    """Return a table, or nothing if there are no rows."""
+    lines = [f"| {' | '.join(map(_cell, row))} |" for row in rows]
+    return "\n".join((f"| {' | '.join(header)} |", "|---" * len(header) + "|", *lines)) if lines else ""
+
+
+def _cell(text):
+    assert "|" not in text, f"forges and MkDocs disagree on how to escape a bar in a table: {text}"
+    return one_line(text)
+
+
+def heading_link(title):
+    anchor = re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
+    return f"[{title}](#{anchor})"
+
+
+def code_list(values):
+    """Return values as in "`a`, `b` or `c`"."""
+    *others, last = (f"`{value}`" for value in values)
+    return f"{', '.join(others)} or {last}" if others else last

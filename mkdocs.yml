@@ -33,10 +33,12 @@ nav:
   - Start:
       - Overview: README.md
       - start/getting-started.md
+      - start/tutorial.md
       - start/coding-agents.md
       - start/project.md
   - Guides:
       - Run jobs:
+          - guides/results.md
           - guides/team.md
           - guides/worktrees.md
           - guides/campaigns.md
@@ -49,6 +51,7 @@ nav:
           - guides/board.md
           - guides/history.md
           - guides/bulk-edits.md
+          - guides/troubleshooting.md
       - Set up:
           - guides/toolchains.md
           - guides/services.md
@@ -68,13 +71,30 @@ nav:
           - guides/tracing.md
           - guides/upgrading.md
   - Reference:
-      - reference/commands.md
-      - reference/job-file.md
-      - reference/settings.md
-      - reference/metrics.md
-      - reference/checkouts.md
-      - Caches: reference/caches.md
-      - reference/python-api.md
+      - Interfaces:
+          - reference/commands.md
+          - reference/json.md
+          - reference/python-api.md
+          - reference/job-file.md
+          - reference/settings.md
+          - reference/metrics.md
+      - Rules and limits:
+          - reference/project.md
+          - reference/agents.md
+          - reference/team.md
+          - reference/campaigns.md
+          - reference/gate.md
+          - reference/weakened-tests.md
+          - reference/merging.md
+          - reference/branches.md
+          - reference/forges.md
+          - reference/models.md
+          - reference/roles.md
+          - reference/sandbox.md
+          - reference/checkouts.md
+          - Caches: reference/caches.md
+          - reference/local-fleet.md
+          - reference/migration.md
       - reference/glossary.md
   - Design:
       - design/architecture.md

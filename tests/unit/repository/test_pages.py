@@ -179,7 +179,7 @@ def test_source_files_that_the_pages_name_exist() -> None:
 def test_the_overview_lists_every_page() -> None:
     overview = DOCS / "README.md"
     linked = {(DOCS / str(token.attrs.get("href"))).resolve() for token in inline(overview)}
-    assert set(PAGES) - linked <= {overview, ROOT / "README.md", *DOCS.glob("examples/**/*.md")}
+    assert set(DOCS.glob("*/*.md")) - linked == set()
 
 
 def test_pages_use_plain_words() -> None:

@@ -185,7 +185,8 @@ def _sandbox(settings: Settings) -> Finding:
         program = bubblewrap()
     except Unavailable as error:
         effect = "run without one" if settings.unsandboxed else "don't run"
-        return Finding("sandbox", Grade.NOTE, f"{error.reason}: agents' tests {effect} here", error.remedy)
+        reason = f"{error.reason}: coding agents and checks {effect} here"
+        return Finding("sandbox", Grade.NOTE, reason, error.remedy)
     return good("sandbox", f"{program} works; agents' tests run in it")
 
 

@@ -74,4 +74,4 @@ def test_the_licence_is_the_whole_one() -> None:
 def test_the_version_is_in_the_changelog() -> None:
     version = project()["project"]["version"]
     changelog = (ROOT / "CHANGELOG.md").read_text()
-    assert f"## [{version}]" in changelog or f"Version {version} will be the " in changelog
+    assert f"\n## {version}\n" in changelog

@@ -1,0 +1,109 @@
+"""Types the commands of the tutorial into a terminal, and compares what they print with the page."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from tests.support.pages import ROOT, blocks
+from tests.support.processes.fleets import until
+from tests.support.processes.tmux import terminal
+from tests.support.samples.git_repos import git
+from tests.support.servers.services import jar_cache
+from tests.support.waits import WAIT_SECONDS
+
+pytestmark = pytest.mark.tmux
+
+PAGE = "docs/start/tutorial.md"
+ID = r"\b(?=[a-f]*\d)[0-9a-f]{6,}(?:-[0-9a-f]{4,})*\b"
+TIME = r"\d{4}-\d\d-\d\d|\d+:\d\d(?::\d\d)?|\d+\.\d+ ?s\b"
+COMMAND = re.compile(r"^\$ (?!make test$)", re.MULTILINE)
+"""`convoy init` prints the check that it tries after a prompt of its own."""
+PROMPT = re.compile(r"(.*)^\[exit (\d+)\]\$\Z", re.DOTALL | re.MULTILINE)
+
+
+def steps():
+    """Yield each command of the page's `console` blocks, and the output that is printed below it."""
+    for block in blocks("console"):
+        if block.page == PAGE:
+            for step in COMMAND.split(block.text)[1:]:
+                yield step.partition("\n")[::2]
+
+
+def squeezed(text):
+    """Remove empty lines and alignment, which depends on the length of ids and times."""
+    return "".join(f"{' '.join(line.split())}\n" for line in text.splitlines() if line.strip())
+
+
+def pattern_of(printed):
+    """Any id or time matches. `…` matches the rest of a line or, on a line of its own, any lines."""
+    parts = []
+    for part in re.split(rf"(^…\n|…|{ID}|{TIME})", squeezed(printed), flags=re.MULTILINE):
+        if part.startswith("…"):
+            parts.append(".*" if part == "…" else r"(?:.*\n)*?")
+        elif re.fullmatch(ID, part):
+            parts.append(f"([0-9a-f-]{{{len(part)}}})")
+        else:
+            parts.append(f"(?:{TIME})" if re.fullmatch(TIME, part) else re.escape(part))
+    return "".join(parts)
+
+
+@pytest.fixture
+def shell(tmp_path):
+    """A user in a clone, with a git identity and no settings of codeconvoy."""
+    (cache := tmp_path / "cache").mkdir()
+    jars = kafka_jars(jar_cache())
+    (cache / jars.name).symlink_to(jars)
+    (home := tmp_path / "home").mkdir()
+    (home / ".gitconfig").write_text("[user]\nname = Ann\nemail = ann@example.org\n")
+    environment = {
+        "HOME": str(home),
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "TMPDIR": str(tmp_path),
+        "CONVOY_CACHE": str(cache),
+    }
+    try:
+        with terminal(ROOT, environment, columns=100, rows=200) as opened:
+            opened.enter(r"PS1='[exit $?]$ '")
+            opened.shows("[exit 0]$")
+            yield opened
+    finally:
+        for shop in tmp_path.glob("tmp.*/shop"):
+            subprocess.run(["convoy", "down"], cwd=shop, env=environment, timeout=WAIT_SECONDS)
+
+
+def run(shell, command):
+    """Return the exit status of a command, and what it has left on the screen."""
+
+    def screen():
+        return shell.tmux("capture-pane", "-p", "-J").rstrip()
+
+    shell.press("C-l")
+    until(lambda: screen() == "[exit 0]$", screen, WAIT_SECONDS)
+    shell.enter(command)
+    output, status = until(lambda: PROMPT.match(screen().partition("\n")[2]), screen, WAIT_SECONDS).groups()
+    return int(status), output
+
+
+def test_the_commands_print_what_the_page_shows(shell, tmp_path):
+    real_ids = {}
+    for command, printed in steps():
+        status, output = run(shell, re.sub(ID, lambda shown: real_ids[shown[0]], command))
+        match = re.fullmatch(pattern_of(printed), squeezed(output))
+        assert status == 0 and match, f"$ {command}\n{output}\nThe page shows:\n{printed}"
+        for shown, real in zip(re.findall(ID, printed), match.groups(), strict=True):
+            assert real_ids.setdefault(shown, real) == real, f"{shown} means two ids on the page"
+
+    [shop] = tmp_path.glob("tmp.*/shop")
+    assert git(shop, "log", "--format=%s", "main").splitlines() == [
+        "Add shipping to total()",
+        "Add a discount to total()",
+        "Group thousands in prices",
+        "Open the shop",
+    ]
+    program = "from shop import cart, prices; print(prices.format_price(cart.total([123400], 50, 100)))"
+    assert subprocess.check_output([sys.executable, "-c", program], cwd=shop, text=True) == "$1,234.50\n"

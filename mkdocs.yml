@@ -94,6 +94,7 @@ nav:
           - reference/checkouts.md
           - Caches: reference/caches.md
           - reference/local-fleet.md
+          - reference/deployment.md
           - reference/migration.md
       - reference/glossary.md
   - Design:

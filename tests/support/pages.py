@@ -21,6 +21,8 @@ ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 _MARKDOWN = MarkdownIt("commonmark").enable("table")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#\s.*$", re.MULTILINE)
+_DESCRIPTOR = re.compile(r"(?<=\s)\d(?=>)")
+"""The number in `2> file`, which is not an argument."""
 _ASSIGNMENT = re.compile(r"[A-Z_]+=.*", re.DOTALL)
 _BETWEEN = "();<>|&\n"
 """What separates the commands of a shell."""
@@ -104,7 +106,8 @@ def _is_unfinished(command: str) -> bool:
 
 def commands(script: str) -> Iterator[list[str]]:
     """Yield the words of each command of a shell script."""
-    lexer = shlex.shlex(_COMMENT.sub("", script.replace("\\\n", " ")), posix=True, punctuation_chars=_BETWEEN)
+    script = _DESCRIPTOR.sub("", _COMMENT.sub("", script.replace("\\\n", " ")))
+    lexer = shlex.shlex(script, posix=True, punctuation_chars=_BETWEEN)
     lexer.whitespace, lexer.whitespace_split, lexer.commenters = " \t", True, ""
     for is_between, words in groupby(lexer, lambda word: set(word) <= set(_BETWEEN)):
         command = [] if is_between else list(words)

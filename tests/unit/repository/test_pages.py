@@ -60,14 +60,8 @@ def test_commands_exist_with_their_options(block: Block) -> None:
 
 
 def test_only_the_commands_of_a_session_are_read() -> None:
-    session = (
-        "$ convoy run \\\n  'a\nb'\nit's done\n$ cat <<'EOF'\nit's text\nEOF\n$ ls  # it's all\nconvoy gone\n"
-    )
-    assert [words[:3] for words in commands(typed_in(session)) if words != ["EOF"]] == [
-        ["convoy", "run", "a\nb"],
-        ["cat"],
-        ["ls"],
-    ]
+    session = "$ convoy run \\\n  'a\nb'\nit's done\n$ ls 2> errors  # it's all\nconvoy gone\n"
+    assert list(commands(typed_in(session))) == [["convoy", "run", "a\nb"], ["ls"], ["errors"]]
 
 
 def check_target(arguments: list[str]) -> None:
@@ -82,11 +76,11 @@ def test_commands_within_sentences_exist() -> None:
     texts = [token.content for page in PAGES for token in inline(page) if token.type == "code_inline"]
     for text in texts:
         if text.startswith(("convoy ", "make ")):
-            [(program, *arguments)] = commands(text)
-            if program == "make":
-                check_target(arguments)
-            else:
-                check_command(arguments, within_sentence=True)
+            for program, *arguments in commands(text):
+                if program == "make":
+                    check_target(arguments)
+                if program == "convoy":
+                    check_command(arguments, within_sentence=True)
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,7 @@ One thing differs: a folder with a `.git` of its own, as scaffolding tools make 
 git would add only a link to a commit that exists nowhere else.
 
 git does not make this listing: it is needed every second, with access times, and git would visit every shared
-file of an overlay. See docs/reference/checkouts.md for the figures.
+file of an overlay. See docs/reference/checkouts.md.
 """
 
 import contextlib

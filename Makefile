@@ -72,9 +72,10 @@ bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its b
 	@mkdir -p build
 	$(BIN)/python -m tests.bench $(FIGURES) --lines build/bench.jsonl
 
-picture: programs $(VENV)/.dev ## record the pictures of the README: a fleet with Claude Code and Codex
+picture: programs $(VENV)/.dev ## record the pictures of the README: the terminal, the board and the metrics
 	$(BIN)/python -m tests.picture
 	$(BIN)/python -m tests.board_picture
+	$(BIN)/python -m tests.metrics_picture
 
 reference: $(VENV)/.dev ## renew the generated pages: the commands, their JSON output and the Python client
 	$(BIN)/python -m tests.reference

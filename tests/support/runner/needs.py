@@ -31,6 +31,7 @@ OUTSIDE = {
     "browser": Need("chromium npm", "node"),
     "cargo": Need("cargo gcc", f"rustc rustdoc rustup {_C}"),
     "cmake": Need("cmake gcc g++", f"ctest ninja {_C}"),
+    "curl": Need("curl"),
     "git_lfs": Need("git-lfs"),
     "gitea": Need("gitea"),
     "go": Need("go gcc", f"gofmt {_C}"),

@@ -45,12 +45,12 @@ class Prometheus:
     """A Prometheus that runs."""
 
     def __init__(self, port: int) -> None:
-        self._url = f"http://127.0.0.1:{port}/api/v1"
+        self.url = f"http://127.0.0.1:{port}"
 
     def ask(self, path: str, **parameters: object) -> Any:
         """The data of an answer of its HTTP API."""
         query = urllib.parse.urlencode(parameters)
-        with urllib.request.urlopen(f"{self._url}/{path}?{query}", timeout=10) as answer:
+        with urllib.request.urlopen(f"{self.url}/api/v1/{path}?{query}", timeout=10) as answer:
             return json.load(answer)["data"]
 
     def values(self, query: str) -> dict[str, float]:
@@ -64,11 +64,11 @@ def _labels(metric: Mapping[str, str]) -> str:
 
 
 @contextmanager
-def prometheus(directory: Path, targets: Sequence[str]) -> Iterator[Prometheus]:
-    """A Prometheus that scrapes these addresses each second."""
+def prometheus(directory: Path, targets: Sequence[str], seconds: int = 1) -> Iterator[Prometheus]:
+    """A Prometheus that scrapes these addresses, at an interval of so many seconds."""
     directory.mkdir(parents=True)
     config = {
-        "global": {"scrape_interval": "1s"},
+        "global": {"scrape_interval": f"{seconds}s"},
         "scrape_configs": [{"job_name": "codeconvoy", "static_configs": [{"targets": list(targets)}]}],
     }
     (directory / "prometheus.yml").write_text(yaml.safe_dump(config))

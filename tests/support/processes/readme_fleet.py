@@ -1,0 +1,135 @@
+"""The fleet of the README, started by the README's own commands, with scripts for Claude Code and Codex.
+
+Only the addresses, the ports and the prefix of the topics are replaced.
+"""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+import urllib.request
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from codeconvoy.orchestrator.hosting.local.daemons import free_ports
+from tests.support.models.llm_server import ModelServer
+from tests.support.pages import blocks
+from tests.support.processes.fleets import unique_prefix, until
+from tests.support.samples.git_repos import repository
+from tests.support.servers.services import delete_topics, erase_prefix
+from tests.support.waits import WAIT_SECONDS
+
+_AGENT = """#!/bin/sh
+if [ "$1" = claude ]; then prompt=$(printf %b "$(head -1)"); else prompt=$(cat); fi
+goal=$(printf '%s\\n' "$prompt" | grep -v '^[-*] ')  # lists name the goals of others
+{work}
+if [ "$1" = claude ]; then
+    echo '{{"type": "result", "subtype": "success", "result": "Done", "session_id": "s"}}'
+else
+    echo '{{"type": "thread.started", "thread_id": "s"}}'
+    echo '{{"type": "turn.completed"}}'
+fi
+"""
+_ROLES = """
+[roles.claude-code]
+options = {{ argv = ["{agent}", "claude"], base_url = "{url}" }}
+[roles.codex]
+options = {{ argv = ["{agent}", "codex"], base_url = "{url}/v1" }}
+"""
+_TEST = b"""import unittest
+
+class Shop(unittest.TestCase):
+    def test_import(self):
+        import cart
+"""
+
+
+def readme_block(language, text):
+    """Return the README's only block in this language that contains the text."""
+    [block] = [block.text for block in blocks(language) if block.page == "README.md" and text in block.text]
+    return block
+
+
+@dataclass
+class ReadmeFleet:
+    repo: Path
+    agent_directory: Path
+    """Agents can read it, and have it in $AGENT_DIRECTORY."""
+    environment: dict
+    replacements: dict
+    targets: list
+    """The address of each process' metrics."""
+
+    def localise(self, text):
+        return re.sub(
+            "|".join(map(re.escape, self.replacements)), lambda old: self.replacements[old[0]], text
+        )
+
+    def run(self, program, script):
+        """Run a shell's or Python's script in the repository, after the README's `export`."""
+        export = readme_block("sh", "convoy worker").splitlines()[0]
+        argv = ["sh", "-c", f'{self.localise(export)}; exec "$0" -c "$1"', program, self.localise(script)]
+        return subprocess.run(
+            argv, cwd=self.repo, env=self.environment, capture_output=True, text=True, timeout=WAIT_SECONDS
+        )
+
+
+def _is_healthy(address):
+    with suppress(OSError), urllib.request.urlopen(f"http://{address}/healthz", timeout=5):
+        return True
+    return False
+
+
+@contextmanager
+def readme_fleet(directory, kafka, redis_url, work):
+    """Yield the fleet once it is up. Its agents run the shell script `work`, with their goal in $goal."""
+    commands, prefix = readme_block("sh", "convoy worker"), unique_prefix()
+    printed_ports = re.findall(r"--metrics-port (\d+)", commands)
+    ports = dict(zip(printed_ports, map(str, free_ports(len(printed_ports))), strict=True))
+    agent, roles, log = directory / "agent" / "script", directory / "roles.toml", directory / "fleet.log"
+    agent.parent.mkdir(mode=0o755)
+    agent.write_text(_AGENT.format(work=work))
+    agent.chmod(0o755)
+    with ModelServer() as models, log.open("w") as output:
+        roles.write_text(_ROLES.format(agent=agent, url=models.url))
+        fleet = ReadmeFleet(
+            repository(directory / "shop", {"cart.py": b"", "test_cart.py": _TEST}),
+            agent.parent,
+            {
+                "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+                "HOME": str(directory),
+                "ANTHROPIC_API_KEY": models.key,
+                "OPENAI_API_KEY": models.key,
+                "CONVOY_PREFIX": prefix,
+                "CONVOY_ROLES": str(roles),
+                "CONVOY_SANDBOX_PATHS": str(agent.parent),
+                "CONVOY_SANDBOX_VARIABLES": f"AGENT_DIRECTORY={agent.parent}",
+            },
+            {
+                "localhost:9092": kafka,
+                "redis://localhost:6379": redis_url,
+                "convoy.submissions": f"{prefix}.submissions",
+                **ports,
+            },
+            [f"127.0.0.1:{port}" for port in ports.values()],
+        )
+        # The shell ignores SIGTERM, so its end means that all processes have drained.
+        shell = subprocess.Popen(
+            ["sh", "-c", f"{fleet.localise(commands)}trap '' TERM; wait"],
+            cwd=fleet.repo,
+            env=fleet.environment,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+        try:
+            until(lambda: all(map(_is_healthy, fleet.targets)), log.read_text)
+            yield fleet
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(shell.pid, signal.SIGTERM)
+            shell.wait(WAIT_SECONDS)
+            delete_topics({"bootstrap.servers": kafka}, prefix)
+            erase_prefix(redis_url, prefix)

@@ -9,7 +9,7 @@ from tests.support.processes.own_fleet import WAIT_SECONDS, own_fleet
 
 
 def test_the_ten_lines_of_the_manual(tmp_path):
-    [program] = [block.text for block in blocks("python") if block.page == "docs/guides/python.md"]
+    program, *_ = [block.text for block in blocks("python") if block.page == "docs/guides/python.md"]
     assert len(program.splitlines()) <= 10
     with own_fleet(tmp_path, HOME=str(tmp_path)) as fleet:
         (tmp_path / "roles.toml").write_text(script_roles(tmp_path / "agent"))

@@ -101,12 +101,12 @@ def test_kcat_submits_a_job_and_shows_its_answer(
 ) -> None:
     (tmp_path / "job.json").write_text(json.dumps(job, indent=2))
     page = (DOCS / "guides" / "submitting.md").read_text()
-    submit, look = re.search(r"```sh\n(jq .*)\n(kcat .*)\n```", page).groups()  # type: ignore[union-attr]
+    submit, look = re.search(r"\$ (jq .*)\n\$ (kcat .*)\n", page).groups()  # type: ignore[union-attr]
     commands = [text.replace("convoy.sub", f"{fleet.prefix}.sub") for text in (submit, look)]
     done = run(fleet, ["sh", "-ec", commands[0]], tmp_path)
     assert done.returncode == 0, done
     line = until(lambda: run(fleet, ["sh", "-c", commands[1]], tmp_path).stdout, "its answer")
-    answer = json.loads(line.removeprefix("my-job-1 "))
+    answer = json.loads(line.removeprefix("ticket-1043 "))
     assert fleet.ended(answer["job_id"]).status is JobStatus.SUCCEEDED, answer
 
 

@@ -53,7 +53,7 @@ def _command(name, command, context):
     arguments = [parameter for parameter in shown if parameter.param_type_name == "argument"]
     options = [parameter for parameter in shown if parameter not in arguments]
     usages = [argument.get_usage_pieces(context)[0] for argument in arguments]
-    yield f"`{' '.join((name, *(['[OPTIONS]'] if options else []), *usages))}`"
+    yield _usage(name, *(["[OPTIONS]"] if options else []), *usages)
     yield inspect.cleandoc(command.help)
     names = (code_list(re.split(r" ?\| ?", re.sub(r"[][…]", "", usage))) for usage in usages)
     yield table(("argument", "meaning"), zip(names, map(_meaning, arguments), strict=True))
@@ -64,6 +64,10 @@ def _command(name, command, context):
         yield f"**{panel or 'Other options'}**"
         rows = (_option_row(option) for option in options if option.rich_help_panel == panel)
         yield table(("option", "meaning"), rows)
+
+
+def _usage(*words):
+    return f"```text\n{' '.join(words)}\n```"
 
 
 def _option_row(option):
@@ -90,7 +94,7 @@ def _merge():
         for action in actions
         if action.option_strings
     }
-    yield f"`convoy merge [OPTIONS] {' '.join(arguments)}`"
+    yield _usage("convoy merge [OPTIONS]", *arguments)
     yield _INDENTED_CODE.sub(_fenced, parser.description.strip())
     for header, meanings in (("argument", arguments), ("option", options)):
         yield table((header, "meaning"), ((f"`{name}`", meaning) for name, meaning in meanings.items()))

@@ -34,7 +34,7 @@ def migrate(
     ] = None,
     data: Annotated[
         Path | None,
-        typer.Option(metavar="DIRECTORY", help="The directory that `convoy up --data` was given."),
+        typer.Option(metavar="DIRECTORY", help="The directory that `convoy up` was given as --data."),
     ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:

@@ -125,7 +125,8 @@ SYMPTOMS = (
         rf"|(?:(?i:missing|required) {_ENV}|{_ENV} {_UNSET}):? {_VARIABLE}|[Ss]et (?:the )?{_VARIABLE} {_ENV}"
         r"""|\b([A-Z]+_[A-Z\d_]+)['"`]? (?:(?:is )?not set|must be set|not found\. Declare)"""
         r"|\b(\w+): (?:parameter (?:null or )?not set|unbound variable)",
-        "Add {name} to the worker's CONVOY_SANDBOX_VARIABLES",
+        "Add {name} to the worker's CONVOY_SANDBOX_VARIABLES. "
+        "If it is the address of a server, add [services.NAME] to convoy.toml instead",
         "the variable {name}",
     ),
     Symptom(

@@ -236,7 +236,7 @@ DOCUMENTED: dict[str, list[Context]] = {
 
 
 def test_the_documented_answers_are_answers() -> None:
-    text = (ROOT / "docs" / "guides" / "extending.md").read_text()
+    text = (ROOT / "docs" / "reference" / "roles.md").read_text()
     [block] = [one for one in re.findall(r"```json\n(.*?)```", text, re.DOTALL) if '"regions"' in one]
     examples = [json.loads(line) for line in block.splitlines() if line.startswith("{")]
     assert [next(iter(one)) for one in examples] == list(DOCUMENTED)

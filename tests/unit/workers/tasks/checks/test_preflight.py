@@ -41,6 +41,7 @@ def preflight(tmp_path, check, prepare="", directory="", seconds=60, report=""):
         ("./test.sh", "Permission denied", "executable"),
         ("python3 -m no_such_runner", "No module named no_such_runner", "prepare"),
         ('test "${DATABASE_URL?}"', "DATABASE_URL", "CONVOY_SANDBOX_VARIABLES"),
+        ('test "${DATABASE_URL?}"', "DATABASE_URL", "[services.NAME]"),
         ("python3 -c 'import some_library'", "some_library", "prepare"),
         ("if then", "yntax error", "Correct the command"),
     ],

@@ -36,7 +36,7 @@ KEYS = dict.fromkeys(("anthropic", "openai", "gemini", "gpu"), "a-key")
 JOB: Mapping[str, Any] = {"goal": "A goal", "files": ["**"], "pipeline": {"generate": ["isort"]}}
 """For examples that show only some fields of a job."""
 ANSWERS: Mapping[str, Any] = {
-    "docs/guides/extending.md": ProgramAnswer,
+    "docs/reference/roles.md": ProgramAnswer,
     "docs/guides/submitting.md": SubmissionAnswer,
 }
 """What the lines of the JSON on a page are."""
@@ -204,11 +204,11 @@ def options_of(provider: str) -> set[str]:
 
 
 def test_the_tables_list_all_options() -> None:
-    assert first_cells("guides/models.md", "option") == options_of("openai")
+    assert first_cells("reference/models.md", "option") == options_of("openai")
     assert first_cells("reference/agents.md", "option") == set(OWN_OPTIONS)
     for provider in ("command", "codemod"):
         [row] = re.findall(
-            rf"^\| `{provider}` \| .+ \| (.+) \|$", (DOCS / "guides/extending.md").read_text(), re.MULTILINE
+            rf"^\| `{provider}` \| .+ \| (.+) \|$", (DOCS / "reference/roles.md").read_text(), re.MULTILINE
         )
         assert set(re.findall(r"`(\w+)`", row)) == options_of(provider)
 

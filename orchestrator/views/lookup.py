@@ -25,7 +25,7 @@ ID_LENGTH = 36
 JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
 _START_OF_ID = re.compile(r"[0-9a-f]{4}[0-9a-f-]*")
 """A shorter text is more likely an answer, such as `2` or `b`."""
-_SEE_JOBS = "`convoy jobs` lists them, `convoy submit` makes one"
+_SEE_JOBS = "`convoy jobs` lists them, and `convoy run` starts one"
 
 
 class TaskDefault(NamedTuple):

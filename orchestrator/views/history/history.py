@@ -53,7 +53,7 @@ async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tu
         return latest, path
     if len(known) != 1:
         reason = f"there are several: {names}" if known else "no job has been submitted yet"
-        raise BadInput("--workspace", reason, "Name one with --workspace" if known else "See `convoy submit`")
+        raise BadInput("--workspace", reason, "Name one with --workspace" if known else "See `convoy run`")
     return known[0], path
 
 

@@ -10,7 +10,7 @@ from codeconvoy.schemas.services import ServiceSpec
 FLAKY_CHECK = "the check has failed and then passed on the same files"
 OVERDUE_ADVICE = (
     "If your change makes the check hang, correct that. If it is meant to be this slow, keep the change as "
-    "it is, and the check will get more time. The end of its output:"
+    "it is, and just say so. In both cases, the next run gets much more time. The end of its output:"
 )
 
 

@@ -35,6 +35,7 @@ from codeconvoy.schemas.topics import Topics, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.projection.contents import RedisBlobs
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.workspace_layout import file_field, head_field, head_in
 from tests.support.fakes.bus import MemoryBus
@@ -250,8 +251,9 @@ def test_what_redis_lost_comes_back_without_a_projector(run: Run) -> None:
             await append(fleet, opened(), *map(added, range(20)))
             await until_projected(fleet, "w", 20)
         before = await states(fleet)
+        await RedisBlobs(fleet.redis, fleet.redis_prefix).put("w", {"b": b"a secret"})
         await erase_redis(fleet)
-        assert not any((await states(fleet)).values())
+        assert not await fleet.redis.keys(f"*{fleet.redis_prefix}:*")
         assert not any(each.compared for each in await rebuilt(fleet))
         assert await states(fleet) == before
         await append(fleet, added(20))

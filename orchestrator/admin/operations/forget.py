@@ -221,9 +221,8 @@ def _is_of_role(name: str, start: str) -> bool:
 
 async def erase_redis(fleet: Fleet) -> int:
     """Delete all keys of the fleet in Redis, and return their number."""
-    keys: list[bytes] = [
-        key async for key in fleet.redis.scan_iter(match=f"{{{fleet.redis_prefix}:*", count=1_000)
-    ]
+    patterns = (f"{fleet.redis_prefix}:*", f"{{{fleet.redis_prefix}:*")  # some keys begin with a hash tag
+    keys = [key for pattern in patterns async for key in fleet.redis.scan_iter(match=pattern, count=1_000)]
     for key in keys:
         await fleet.redis.unlink(key)
     return len(keys)

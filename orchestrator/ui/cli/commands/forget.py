@@ -160,7 +160,9 @@ def _remaining_lines(known: Known, *, is_local: bool) -> list[str]:
     )
     if is_local:
         left.append("a local fleet rebuilds its Redis at each start, which brings the workspace back")
-    left.append("cached contents of files, replies of models and maps in Redis, for up to an hour")
+    left.append(
+        "replies and maps in Redis that are kept so that no prompt is paid for twice, for up to an hour"
+    )
     if known.others:
         names = ", ".join(map(plain, known.others))
         left.append(f"the log can't be erased, since other workspaces are on it: {names}")

@@ -98,7 +98,7 @@ class Observations:
         return at_gate | {
             task_id: describe_check(activity.checks, activity.check_since, self.now)
             for task_id, activity in self.activities.items()
-            if activity.checks
+            if activity.check_since
         }
 
 

@@ -73,6 +73,8 @@ def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
     yield from notices(before, view)
     known = {goal.task_id: _milestone(goal) for goal in goals_of(before)} if before else {}
     for goal in goals_of(view):
+        if before and _is_being_proposed(before, goal):
+            continue
         if goal.task_id and _milestone(goal) not in ("", known.get(goal.task_id)):
             edited = f"{counted(files, 'file')} edited, " if (files := _files_edited(goal)) else ""
             reason = short_line(one_line(goal.reason))
@@ -80,6 +82,17 @@ def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
     yield from _delays(before.job if before else None, view.job, of_goals=False)
     yield from _new_requests(before, view)
     yield from _job_end(before, view)
+
+
+def _is_being_proposed(before: JobView, goal: GoalView) -> bool:
+    """Return whether a round has ended after its check. Until the job knows, the goal has its older state."""
+    return goal.state in (GoalState.WORKING, GoalState.SENT_BACK) and any(
+        task_id in before.observed.checks
+        and before.job.tasks[task_id].task.round == task.state.task.round
+        and not task.activity
+        for task in goal.authors
+        if (task_id := task.state.task.task_id) in before.job.tasks
+    )
 
 
 def _milestone(goal: GoalView) -> str:

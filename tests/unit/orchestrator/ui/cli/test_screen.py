@@ -91,6 +91,8 @@ def test_a_goal_shows_which_check_runs_and_for_how_long():
         "being checked for 1 min 30 s: api, web",
     ]
     assert not list(everyday_events(*views)), "a pipe gets no line for each second"
+    proposed = JobView(world.state, Observations(gate=GateState(running=(run,))))
+    assert not list(everyday_events(views[0], proposed)), "nor for the moment between a check and the queue"
 
 
 def test_a_stopped_task_asks_no_more():

@@ -32,6 +32,8 @@ from codeconvoy.workers.tasks.checks.whole_check import run_check
 from codeconvoy.workers.tasks.run_while import run_while
 
 RUNS_FOR_BLAME = 3
+SHARE_TO_PROPOSE = 0.25
+"""The time that a round keeps for proposing its edits, as a share of one run's time limit."""
 
 
 class CheckFailure(NamedTuple):
@@ -62,6 +64,8 @@ class AgentCheck:
     """The agent has been asked about an overdue run."""
     show: Callable[[tuple[str, ...], int], Awaitable[None]] = _show_nothing
     """Called each second with the running commands, and the check's start in milliseconds since the epoch."""
+    round_ends: float = math.inf
+    """The task's deadline on the loop's clock."""
 
     async def failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> CheckFailure | None:
         """Return the check's failure if these edits are to blame for it.
@@ -78,8 +82,12 @@ class AgentCheck:
             # Another agent's run may have shown meanwhile that a command is slow.
             return bool(runs) or all(map(self._is_due, check_commands(commands.setup.check)))
 
+        seconds = (RUNS_FOR_BLAME + 1) * self.seconds
+        if self.is_gated:  # finished work must not miss its deadline for a run that the gate makes anyway
+            left = self.round_ends - asyncio.get_running_loop().time()
+            seconds = min(seconds, left - self.seconds * SHARE_TO_PROPOSE)
         with suppress(TimeoutError):
-            async with asyncio.timeout((RUNS_FOR_BLAME + 1) * self.seconds):
+            async with asyncio.timeout(seconds):
                 return await run_while(is_wanted, self._judge(commands, tree, edited, runs), math.inf)
         return None
 
@@ -105,7 +113,10 @@ class AgentCheck:
         usual = sum(self.durations.get(name, 0.0) for name in check_commands(commands.setup.check))
         limit = self.seconds if self.may_be_slow else min(self.seconds, overdue_after(usual))
         first = await run_check(commands, edited, limit, Reuse.SAME_TREE, stops_early=True)
+        runs.append(first)
         if first.timed_out and limit < self.seconds:
+            # Otherwise each agent that waits for a core would find out the same before the next run begins.
+            self.durations.update(first.durations | self.durations)
             without = await run_check(commands, tree, limit if self.is_gated else self.seconds, Reuse.NONE)
             self.durations.update(without.durations)
             if is_overdue(first, without):
@@ -113,10 +124,11 @@ class AgentCheck:
                 return CheckFailure(command, first, describe_overdue(first, without))
             if self.is_gated or without.timed_out:
                 return None
-            first = await run_check(commands, edited, self.seconds, Reuse.SAME_TREE, stops_early=True)
+            runs[0] = first = await run_check(
+                commands, edited, self.seconds, Reuse.SAME_TREE, stops_early=True
+            )
         if first.has_passed:
             self.durations.update(first.durations)
-        runs.append(first)
         is_blamed = await self._investigate(commands, tree, edited, runs) is Blame.CHANGE
         return CheckFailure(command, runs[-1]) if is_blamed else None
 
@@ -144,9 +156,8 @@ class AgentCheck:
 
         async def passes_without_edits() -> bool:
             outcome = await run(tree)
-            self.durations.update(
-                outcome.durations | self.durations
-            )  # only a first measure: it had no caches
+            # It had no caches, so it counts only if nothing has been measured yet.
+            self.durations.update(outcome.durations | self.durations)
             return outcome.has_passed
 
         return await investigate(fails_with_edits, passes_without_edits)

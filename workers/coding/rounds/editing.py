@@ -86,7 +86,7 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
     ends = asyncio.get_running_loop().time() + task.deadline_seconds
     draft = await load_draft(tools, task, work.tests)
     async with runs.open(draft) as run:
-        check = await _check_for(runs, run)
+        check = await _check_for(runs, run, ends)
         hooks = runs.hooks(lambda path: not outside_of(task, work, [path]))
         began = None if draft else await read_earlier_start(tools.records, task)
         first = EditRound(tools, run, work, check, began, hooks=hooks)
@@ -97,12 +97,12 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
                 raise
             logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
     async with runs.open() as run:
-        check = await _check_for(runs, run)
+        check = await _check_for(runs, run, ends)
         again = EditRound(tools, run, work, check, first.others.began, stores_failure=False, hooks=hooks)
         return await again.complete_and_store(None, ends)
 
 
-async def _check_for(runs: AgentRuns, run: AgentRun) -> AgentCheck:
+async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
     tools, task = runs.tools, runs.task
     view = await tools.workspaces.view(task.workspace)
     gate = view.base.gate if view else None
@@ -118,6 +118,7 @@ async def _check_for(runs: AgentRuns, run: AgentRun) -> AgentCheck:
         durations=tools.check_durations.setdefault(task.job_id, dict(run.briefing.durations)),
         may_be_slow=task.terms.may_be_slow,
         show=run.show_check,
+        round_ends=ends,
     )
 
 
@@ -420,6 +421,7 @@ class EditRound:
         if not (has_commit or any(message.is_follow_up for message in inbox.unread)):
             self._earlier_message = draft.message
             self._weakening.continue_draft(draft)
+            self._check.may_be_slow |= draft.terms.may_be_slow
         elif inbox.unread:  # the goal is the subject of a commit already
             self._goal = inbox.unread[0].text
         for change in changes:

@@ -181,8 +181,13 @@ class SnapshotCommands:
 
     @asynccontextmanager
     async def _on_core(self, label: str) -> AsyncIterator[None]:
-        waiting = self.running.showing("waits for a free core")
-        async with self.preparations.cores.reserve(waiting), self.running.showing(label):
+        async with self.preparations.cores.reserve(self._waiting_for_core()), self.running.showing(label):
+            yield
+
+    @asynccontextmanager
+    async def _waiting_for_core(self) -> AsyncIterator[None]:
+        self.log.note("[waits for a free core: other checks run on all of them]")
+        async with self.running.showing("waits for a free core"):
             yield
 
     async def _run(

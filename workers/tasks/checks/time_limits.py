@@ -10,6 +10,8 @@ from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 QUICK_SECONDS = 5.0
 """A command that takes less than this runs after each turn. A slower one runs only at the gate."""
 OVERDUE_FACTOR, MIN_OVERDUE_SECONDS = 3, 120.0
+MIN_SLOWDOWN = 2
+"""Below `OVERDUE_FACTOR`, since the run without a change may itself be a little slower than usual."""
 
 
 def overdue_after(usual_seconds: float) -> float:
@@ -20,7 +22,7 @@ def overdue_after(usual_seconds: float) -> float:
 def is_overdue(stopped: CommandOutcome, without: CommandOutcome) -> bool:
     """Return whether a later run without a change shows that the change, not the machine, was slow."""
     has_ended = without.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
-    return has_ended and OVERDUE_FACTOR * without.seconds <= stopped.seconds
+    return has_ended and MIN_SLOWDOWN * without.seconds <= stopped.seconds
 
 
 def describe_overdue(stopped: CommandOutcome, without: CommandOutcome) -> str:

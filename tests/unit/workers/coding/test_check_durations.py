@@ -1,16 +1,20 @@
 """Measured durations decide which commands run after a turn, and when one is stopped."""
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from tests.support.agents.agent_rounds import Agent
 from tests.support.worlds.checkout_world import CheckoutWorld, collect
 
 LIMIT, FOREVER = 600, 9_999
@@ -85,6 +89,57 @@ def test_an_agent_that_keeps_its_edits_gets_the_whole_time_limit(turn, seconds, 
 def test_without_a_gate_a_check_that_is_slower_than_measured_still_runs_to_its_end(turn):
     assert turn.end(turn.check("200 210", {"": 1}, is_gated=False)) is None
     assert turn.runs[-1][1] == 210
+
+
+def test_the_first_run_that_is_stopped_spares_the_waiting_agents_theirs(turn):
+    durations, seen = {}, []
+    check = turn.check("300 300", durations)
+
+    class Watched(type(check.commands)):
+        async def run(self, *arguments, **options):
+            seen.append(dict(durations))
+            return await super().run(*arguments, **options)
+
+    check.commands = Watched(turn.preparations, check.commands.setup)
+    assert (turn.end(check), seen) == (None, [{}, {"": 120}])
+
+
+def test_a_round_does_not_miss_its_deadline_while_it_waits_for_a_core(turn, monkeypatch):
+    monkeypatch.setattr("os.sched_getaffinity", lambda pid: {0})
+    commands = SnapshotCommands(turn.preparations, CheckSetup(check="true"))
+    edits = collect(turn.checkout).edits
+
+    async def wait_behind_another_check():
+        async with asyncio.timeout(60), turn.preparations.cores.reserve(nullcontext()):
+            ends = asyncio.get_running_loop().time() + 100
+            check = AgentCheck(commands, LIMIT, is_gated=True, round_ends=ends)
+            return await check.failure(turn.checkout.tree, edits)
+
+    assert asyncio.run(wait_behind_another_check()) is None
+
+
+def test_an_agent_is_not_asked_about_the_same_delay_in_its_next_round(tmp_path):
+    agent = Agent(tmp_path)
+    agent.interrupt_round(lambda root: (root / "b.py").write_text("x = 2\n"))
+    record = agent.former.proposal
+    asked = structs.replace(record.payload, terms=structs.replace(record.payload.terms, may_be_slow=True))
+    agent.former = structs.replace(agent.former, proposal=structs.replace(record, payload=asked))
+    assert asyncio.run(agent.begin(lambda root: None).complete(agent.former)).terms.may_be_slow
+
+
+def test_the_output_names_the_wait_for_a_core(turn, monkeypatch):
+    monkeypatch.setattr("os.sched_getaffinity", lambda pid: {0})
+
+    async def first_output():
+        printed = asyncio.Queue()
+        commands = SnapshotCommands(turn.preparations, log=CommandLog(printed.put_nowait))
+        async with asyncio.timeout(60), turn.preparations.cores.reserve(nullcontext()):
+            waiting = asyncio.create_task(commands.run("true", turn.checkout.tree, LIMIT))
+            output = await printed.get()
+            waiting.cancel()
+            return output
+
+    assert b"waits for a free core" in asyncio.run(first_output())
 
 
 @pytest.mark.sandbox

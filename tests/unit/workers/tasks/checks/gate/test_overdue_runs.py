@@ -58,3 +58,11 @@ def test_the_limit_follows_a_slow_check():
     world.queue("slow", {"slow": b""})
     world.drain()
     assert (limits(world), world.answer("slow").kind) == ([300], AnswerKind.LANDED)
+
+
+def test_a_hang_is_recognized_although_the_head_takes_a_little_longer_than_before():
+    world = world_with(seconds=9_999, head_seconds=110)
+    world.measure(100)
+    world.queue("slow", {"slow": b""})
+    world.drain()
+    assert (limits(world), world.answer("slow").is_overdue) == ([300], True)

@@ -47,3 +47,11 @@ def test_bytecode_is_no_edit(tmp_path, files):
     )
     assert "__pycache__" in run.output
     assert [edit.path for edit in run.made.edits] == ["shop.py"]
+
+
+def test_bytecode_that_the_agent_adds_by_force_is_an_edit(tmp_path):
+    run = Project(tmp_path, {"shop.py": b""}).as_agent(
+        f"{IMPORT}; mkdir -p data/__pycache__; echo old > data/__pycache__/sample.pyc; "
+        "git add --all; git add --force data"
+    )
+    assert [edit.path for edit in run.made.edits] == ["data/__pycache__/sample.pyc"]

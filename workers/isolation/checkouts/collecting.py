@@ -119,8 +119,8 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
         own = [
             path
             for path in reader.paths
-            if not _BYTECODE.search(path)
-            and (path in work.index.added or not work.known.is_generated(path, listing.files[path]))
+            if path in work.index.added
+            or not (_BYTECODE.search(path) or work.known.is_generated(path, listing.files[path]))
         ]
         # New files come last: they may be many, and nobody's work.
         for path in sorted(own, key=lambda path: (path not in work.tree.files, path)):

@@ -171,7 +171,7 @@ class Preparations:
     def estimate(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> float:
         """Return the seconds of a command's latest run; 0 if a result can be reused. This blocks."""
         key, selected = self.key(command, tree, directory), select_inputs(command, inputs, directory, tree)
-        if self._find(_Run(command, tree, directory, key, selected, CommandLog())):
+        if self._find(_Run(command, tree, directory, key, selected, CommandLog(), is_fresh=False)):
             return 0.0
         latest = self._cache.find(key, lambda result: result.build is None)
         return latest.manifest.seconds if latest else 0.0

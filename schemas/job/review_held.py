@@ -58,11 +58,13 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
         troubles=(),
     )
     proposal = ReviewedProposal(step, author, acceptance)
+    # After a conflict, or the question about a slow check, the author may have kept the approved lines.
+    may_be_same = state.strategy in (Strategy.REWORK, Strategy.HUMAN) or state.task.terms.may_be_slow
     if step.job.ends_as is not None:
         proposal.discard(step.job.reason)
     elif state.task.round - acceptance.round >= MAX_OVERTAKEN:
         proposal.discard(f"{MAX_OVERTAKEN} approvals were outdated by other changes of its files")
-    elif approval is not None and state.strategy in (Strategy.REWORK, Strategy.HUMAN):
+    elif approval is not None and may_be_same:
         proposal.release(acceptance.updated(approval=approval, is_reworked=True))
     elif earlier is not None and not earlier.is_reworked:  # it was only merged, and has its tests
         start_review(proposal, at=Stage.REVIEW)

@@ -165,6 +165,16 @@ def test_behind_a_gate_a_rework_is_compared_before_it_is_tested_and_reviewed_aga
     assert world.doing() == ["AddTestsWork"]
 
 
+def test_a_change_that_is_only_slow_is_compared_before_it_is_reviewed_again():
+    world = started(has_gate=True)
+    hold(world)
+    vote(world, True, True)
+    task, first = world.one(ReleaseWork)
+    world.answer(task, AnswerKind.SENT_BACK, check_output="stopped", is_overdue=True)
+    hold(world)
+    assert world.one(ReleaseWork)[1].approval == first.approval
+
+
 def test_a_correction_for_the_check_is_reviewed_again():
     world = started(has_gate=True)
     hold(world)

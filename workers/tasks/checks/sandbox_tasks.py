@@ -30,6 +30,7 @@ from codeconvoy.workers.isolation.snapshots.update import with_edits
 from codeconvoy.workers.tasks.checks.blame import Blame, investigate
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.checks.commands.cores import WAIT_SHARE
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
@@ -147,7 +148,8 @@ class SandboxTasks:
         return self.propose(task, head, result)
 
     def _commands(self, task: Task, log: CommandLog) -> SnapshotCommands:
-        return SnapshotCommands(self._preparations, CheckSetup.of_task(task), log, job_id=task.job_id)
+        setup, wait = CheckSetup.of_task(task), task.deadline_seconds / WAIT_SHARE
+        return SnapshotCommands(self._preparations, setup, log, job_id=task.job_id, max_core_wait=wait)
 
     async def _head(self, task: Task) -> int:
         return (await self._files.snapshot(task.workspace, (), task.after)).number

@@ -79,6 +79,8 @@ class SnapshotCommands:
     is_fresh: bool = False
     """Commands run as in a fresh clone: `prepare` runs again, and nothing is reused but downloads."""
     running: RunningCommands = field(default_factory=RunningCommands)
+    max_core_wait: float = math.inf
+    """The seconds after which a command starts although no core is free."""
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -181,7 +183,8 @@ class SnapshotCommands:
 
     @asynccontextmanager
     async def _on_core(self, label: str) -> AsyncIterator[None]:
-        async with self.preparations.cores.reserve(self._waiting_for_core()), self.running.showing(label):
+        core = self.preparations.cores.reserve(self._waiting_for_core(), self.max_core_wait)
+        async with core, self.running.showing(label):
             yield
 
     @asynccontextmanager

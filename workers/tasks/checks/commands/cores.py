@@ -7,6 +7,7 @@ leaves none locked.
 import asyncio
 import fcntl
 import logging
+import math
 import os
 import weakref
 from collections.abc import AsyncIterator
@@ -14,6 +15,8 @@ from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanag
 from pathlib import Path
 
 POLL_SECONDS = 0.05
+WAIT_SHARE = 6
+"""A task that can't do without its commands waits for a core for its time divided by this."""
 
 logger = logging.getLogger(__name__)
 
@@ -30,14 +33,20 @@ class Cores:
         self._queues = weakref.WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock]()
 
     @asynccontextmanager
-    async def reserve(self, waiting: AbstractAsyncContextManager[object]) -> AsyncIterator[None]:
-        """Hold a core. If none is free, wait for one inside `waiting`, in the order of the calls."""
+    async def reserve(
+        self, waiting: AbstractAsyncContextManager[object], seconds: float = math.inf
+    ) -> AsyncIterator[None]:
+        """Hold a core. If none is free, wait for one inside `waiting`, in the order of the calls.
+
+        After `seconds`, go on without one: a check that is slowed down is better than a missed deadline.
+        """
         queue = self._queues.setdefault(asyncio.get_running_loop(), asyncio.Lock())
         with ExitStack() as held:
             if queue.locked() or not self._try_to_lock(held):
-                async with waiting, queue:
-                    while not self._try_to_lock(held):  # noqa: ASYNC110 (another process frees it)
-                        await asyncio.sleep(POLL_SECONDS)
+                with suppress(TimeoutError):
+                    async with waiting, asyncio.timeout(seconds if seconds < math.inf else None), queue:
+                        while not self._try_to_lock(held):  # noqa: ASYNC110 (another process frees it)
+                            await asyncio.sleep(POLL_SECONDS)
             yield
 
     def _try_to_lock(self, held: ExitStack) -> bool:

@@ -22,6 +22,7 @@ from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.cores import WAIT_SHARE
 from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.finder.census import Census
@@ -90,7 +91,8 @@ class SandboxFinders(Finders):
         traced = trace_pipes(finder.command)
         reports = named_reports(finder.command, finder.directory, tree.files)
         written = _WrittenFiles(tree, reports, traced)
-        commands = SnapshotCommands(self._preparations, setup, log, written.collect)
+        wait = seconds / WAIT_SHARE
+        commands = SnapshotCommands(self._preparations, setup, log, written.collect, max_core_wait=wait)
         ended = await commands.run(f"{_REDIRECTION}\n{traced.line}", tree, seconds)
         if ended.failed_prerequisite is Prerequisite.SANDBOX:
             raise Unavailable("Sandbox", f"the finder can't run: {ended.output}", ended.remedy)

@@ -1,6 +1,7 @@
 """Runs a workspace's check on a prefix of a stack, in a sandbox."""
 
 import asyncio
+import math
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Protocol
@@ -53,6 +54,8 @@ class CheckRequest:
     """The job for which the head is checked. A prefix is checked for the job of its last proposal."""
     report: Report | None = None
     """Receives the commands that are running."""
+    max_core_wait: float = math.inf
+    """See `SnapshotCommands.max_core_wait`."""
 
 
 class Checker(Protocol):
@@ -100,6 +103,7 @@ class SandboxChecker(Checker):
             job_id=job_id,
             is_fresh=request.is_fresh,
             running=RunningCommands(request.report),
+            max_core_wait=request.max_core_wait,
         )
         if request.arguments:
             outcome = await commands.run(setup.recheck, tree, request.seconds, arguments=request.arguments)

@@ -26,6 +26,7 @@ from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.tasks.checks.commands.causes import NAMED_TESTS, describe_failed, shorten
+from codeconvoy.workers.tasks.checks.commands.cores import WAIT_SHARE
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
@@ -131,6 +132,7 @@ class Gate:
             request = CheckRequest(
                 stack, 0, limit, log=log, reuse=reuse, is_fresh=work.is_fresh, job_id=task.job_id
             )
+            request = replace(request, max_core_wait=task.deadline_seconds / WAIT_SHARE)
             runs.append(await self._checks.run(request, self._step_id(head), runs))
             took = clock() - begun
         last = runs[-1]

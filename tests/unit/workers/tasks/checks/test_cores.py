@@ -33,6 +33,17 @@ def test_a_third_check_waits_until_one_of_two_cores_is_free(tmp_path, monkeypatc
     assert events == ["second ends", "third runs"]
 
 
+def test_a_check_with_a_deadline_stops_waiting_for_a_core(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0})
+
+    async def work():
+        cores = Cores(tmp_path)
+        async with asyncio.timeout(60), cores.reserve(nullcontext()), cores.reserve(nullcontext(), 0.1):
+            return "has run"
+
+    assert asyncio.run(work()) == "has run"
+
+
 def test_a_check_runs_if_the_cache_cannot_be_written(tmp_path, caplog):
     (tmp_path / "file").touch()
 

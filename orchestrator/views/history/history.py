@@ -53,7 +53,7 @@ async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tu
         return latest, path
     if len(known) != 1:
         reason = f"there are several: {names}" if known else "no job has been submitted yet"
-        raise BadInput("--workspace", reason, "Name one with --workspace" if known else "See `convoy submit`")
+        raise BadInput("--workspace", reason, "Name one with --workspace" if known else "See `convoy run`")
     return known[0], path
 
 
@@ -141,7 +141,7 @@ async def events_of(log: LogReader, workspace: str, path: str) -> Sequence[Event
 
 @dataclass(frozen=True, slots=True)
 class Causes:
-    """Why a line is as it is."""
+    """The origin of one line: its change, task, job and reviews."""
 
     path: str
     line: int

@@ -27,7 +27,7 @@ from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.program import OWN_OPTIONS
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.roles.registry import load_roles
-from tests.support.pages import PAGES, ROOT, Block, anchors, blocks, check_command, commands, inline
+from tests.support.pages import PAGES, ROOT, Block, anchors, blocks, check_command, commands, inline, typed_in
 
 DOCS = ROOT / "docs"
 LANGUAGES = {"sh", "console", "yaml", "toml", "json", "python", "dockerfile", "text"}
@@ -36,7 +36,7 @@ KEYS = dict.fromkeys(("anthropic", "openai", "gemini", "gpu"), "a-key")
 JOB: Mapping[str, Any] = {"goal": "A goal", "files": ["**"], "pipeline": {"generate": ["isort"]}}
 """For examples that show only some fields of a job."""
 ANSWERS: Mapping[str, Any] = {
-    "docs/guides/extending.md": ProgramAnswer,
+    "docs/reference/roles.md": ProgramAnswer,
     "docs/guides/submitting.md": SubmissionAnswer,
 }
 """What the lines of the JSON on a page are."""
@@ -50,16 +50,18 @@ def test_every_block_has_a_language() -> None:
 
 @pytest.mark.parametrize("block", blocks("sh", "console"), ids=str)
 def test_commands_exist_with_their_options(block: Block) -> None:
-    script = block.text
-    if block.language == "console":
-        script = "\n".join(line[2:] for line in script.splitlines() if line.startswith("$ "))
-    found = list(commands(script))
+    found = list(commands(typed_in(block.text) if block.language == "console" else block.text))
     assert found
     for program, *arguments in found:
         if program == "convoy":
             check_command(arguments)
         if program == "make":
             check_target(arguments)
+
+
+def test_only_the_commands_of_a_session_are_read() -> None:
+    session = "$ convoy run \\\n  'a\nb'\nit's done\n$ ls 2> errors  # it's all\nconvoy gone\n"
+    assert list(commands(typed_in(session))) == [["convoy", "run", "a\nb"], ["ls"], ["errors"]]
 
 
 def check_target(arguments: list[str]) -> None:
@@ -74,11 +76,11 @@ def test_commands_within_sentences_exist() -> None:
     texts = [token.content for page in PAGES for token in inline(page) if token.type == "code_inline"]
     for text in texts:
         if text.startswith(("convoy ", "make ")):
-            [(program, *arguments)] = commands(text)
-            if program == "make":
-                check_target(arguments)
-            else:
-                check_command(arguments, within_sentence=True)
+            for program, *arguments in commands(text):
+                if program == "make":
+                    check_target(arguments)
+                if program == "convoy":
+                    check_command(arguments, within_sentence=True)
 
 
 @pytest.fixture(scope="module")
@@ -168,9 +170,10 @@ def test_source_files_that_the_pages_name_exist() -> None:
     assert [path for path in named if not (ROOT / path).exists()] == []
 
 
-def test_every_page_is_linked_from_the_readme() -> None:
-    linked = {str(token.attrs.get("href")) for token in inline(ROOT / "README.md")}
-    assert {str(page.relative_to(ROOT)) for page in PAGES} - linked <= {"README.md"}
+def test_the_overview_lists_every_page() -> None:
+    overview = DOCS / "README.md"
+    linked = {(DOCS / str(token.attrs.get("href"))).resolve() for token in inline(overview)}
+    assert set(DOCS.glob("*/*.md")) - linked == set()
 
 
 def test_pages_use_plain_words() -> None:
@@ -201,11 +204,11 @@ def options_of(provider: str) -> set[str]:
 
 
 def test_the_tables_list_all_options() -> None:
-    assert first_cells("guides/models.md", "option") == options_of("openai")
-    assert first_cells("start/coding-agents.md", "option") == set(OWN_OPTIONS)
+    assert first_cells("reference/models.md", "option") == options_of("openai")
+    assert first_cells("reference/agents.md", "option") == set(OWN_OPTIONS)
     for provider in ("command", "codemod"):
         [row] = re.findall(
-            rf"^\| `{provider}` \| .+ \| (.+) \|$", (DOCS / "guides/extending.md").read_text(), re.MULTILINE
+            rf"^\| `{provider}` \| .+ \| (.+) \|$", (DOCS / "reference/roles.md").read_text(), re.MULTILINE
         )
         assert set(re.findall(r"`(\w+)`", row)) == options_of(provider)
 

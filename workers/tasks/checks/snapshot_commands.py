@@ -79,6 +79,8 @@ class SnapshotCommands:
     is_fresh: bool = False
     """Commands run as in a fresh clone: `prepare` runs again, and nothing is reused but downloads."""
     running: RunningCommands = field(default_factory=RunningCommands)
+    max_core_wait: float = math.inf
+    """The seconds after which a command starts although no core is free."""
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -181,8 +183,14 @@ class SnapshotCommands:
 
     @asynccontextmanager
     async def _on_core(self, label: str) -> AsyncIterator[None]:
-        waiting = self.running.showing("waits for a free core")
-        async with self.preparations.cores.reserve(waiting), self.running.showing(label):
+        core = self.preparations.cores.reserve(self._waiting_for_core(), self.max_core_wait)
+        async with core, self.running.showing(label):
+            yield
+
+    @asynccontextmanager
+    async def _waiting_for_core(self) -> AsyncIterator[None]:
+        self.log.note("[waits for a free core: other checks run on all of them]")
+        async with self.running.showing("waits for a free core"):
             yield
 
     async def _run(

@@ -16,7 +16,8 @@ from tests.reference.json_output import member_meanings
 from tests.reference.markdown import code_list, table
 from tests.support.avro_schemas import field_docs
 
-WIDTH = 100
+WIDTH = 110
+"""The line length of ruff, which also formats the code in pages."""
 
 
 def paragraphs():

@@ -113,6 +113,8 @@ class ProposalWriter:
         await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
 
     async def _report(self, task: Task, fact_id: str, payload: FactPayload) -> None:
+        if not task.job_id:  # the check of an undo or a rescued draft belongs to no job
+            return
         fact = JobFact(
             fact_id=fact_id, job_id=task.job_id, timestamp=self.now(), source=self.source, payload=payload
         )

@@ -34,8 +34,9 @@ class StoredJobs(Jobs):
     async def jobs(self) -> Sequence[JobState]:
         names = await self.fields.scan(self.partitions, job_states.job_field(""))
         states = [await self.job(job_states.key_of(name)) for name in names]
-        there = [job for job in states if job is not None]
-        return sorted(there, key=lambda job: (job.submitted_at, job.job_id), reverse=True)
+        # Older workers have reported on tasks without a job, under an empty id.
+        jobs = [job for job in states if job is not None and job.job_id]
+        return sorted(jobs, key=lambda job: (job.submitted_at, job.job_id), reverse=True)
 
     @override
     async def spec(self, job_id: str) -> JobSpec | None:

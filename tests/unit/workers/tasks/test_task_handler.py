@@ -317,6 +317,13 @@ def test_a_task_waits_while_the_fleet_is_away_and_its_job_is_told_why_once() -> 
         assert fact.job_id == "j"
 
 
+def test_a_task_without_a_job_reports_to_none() -> None:
+    world = CrashingWorker(Agent(_raises(AgentError("unused"))))
+    for job_id in ("", "j"):
+        asyncio.run(world.writer.report_delay(a_task(EditWork(), job_id=job_id), "why", is_preparing=True))
+    assert [fact.job_id for fact in world.log.facts] == ["j"]
+
+
 def test_a_task_waits_if_its_job_can_not_be_told_why() -> None:
     async def run() -> None:
         world = CrashingWorker(Agent(_raises(Unavailable("Redis", "away", "Start it"))))

@@ -6,6 +6,7 @@ from pathlib import Path
 from shutil import rmtree
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -122,7 +123,7 @@ class Agent:
             sandbox=sandbox,
             checkout=checkout,
             calls=calls,
-            activities=none,
+            activities=AsyncMock(),
             conflicts=conflicts,
             session_id="s",
         )

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 from msgspec.structs import replace
 
@@ -204,7 +205,7 @@ class Story:
                 sandbox=sandbox,
                 checkout=checkout,
                 calls=calls,
-                activities=None,
+                activities=AsyncMock(),
                 conflicts=conflicts,
             )
             run.shell = await sandbox.start(["sh"], has_input=True)

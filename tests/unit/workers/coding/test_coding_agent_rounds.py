@@ -4,7 +4,6 @@ import asyncio
 from pathlib import Path
 from shutil import rmtree
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -346,7 +345,6 @@ def test_a_long_refusal_of_a_hook_keeps_its_first_error():
 def test_a_checkout_is_not_updated_under_an_agent_that_gets_no_more_messages(tmp_path, has_ended):
     agent = Agent(tmp_path)
     editing = agent.begin(lambda root: None)
-    editing.run.activities = AsyncMock()
     editing.run.calls = SimpleNamespace(failure=None, spent=None, waiting=None)
     agent.world.edit({"b.py": b"x = 2\n"})
     asyncio.run(editing.run._pending_messages(editing._follow_workspace, Progress(has_ended=has_ended)))

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 from codeconvoy.schemas.problems import MAX_NOTES_CHARS, MAX_PROBLEM_CHARS, Problem
-from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage, without_quotes
+from codeconvoy.workers.tasks.checks.finder.pipes import BROKEN_PIPE, PipeStage, without_quotes
 from codeconvoy.workers.tasks.checks.finder.printed_paths import FILE_NAME, PrintedPaths, Resolve
 from codeconvoy.workers.tasks.checks.finder.pytest_output import pytest_span
 from codeconvoy.workers.tasks.checks.finder.report_formats import read_report
@@ -29,7 +29,7 @@ from codeconvoy.workers.tasks.checks.finder.totals import printed_total
 _FIRST_SHELL_STATUS = 124
 """A status of at least this means a timeout, a program that could not start, or a signal."""
 _NOT_STARTED = (126, 127)
-_BROKEN_PIPE, _TERMINATED = 141, 143
+_TERMINATED = 143
 _FILTERED = "The finder's filter drops this problem, but it keeps the tool from checking everything."
 _REWRITTEN = "the finder rewrites this file; run it, and keep what it writes"
 _FORMATS = "Make it print 'path:line: text', paths, SARIF or JUnit, and nothing if no problem is left"
@@ -185,6 +185,8 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
         _require_clean_run(run, sections if reported is None else [], stderr, paths)
         if total:
             raise UnreadableFinder(f"its own total is {total:,}, but it named no problem", _FORMATS)
+    if not problems:
+        _require_no_broken_pipe(run)  # last, since a reader that has failed breaks its pipe too
     problems.sort(key=lambda problem: (problem.path, problem.line))
     command = _ENTER_FOLDER.sub("", without_quotes(run.command))
     has_stopped = has_stopped or bool(stops or _CUT_OFF.search(command))
@@ -233,8 +235,7 @@ def _read_stage(
 ) -> tuple[list[Problem], str]:
     """Return the problems and the text that a tool has written into a pipe, if they explain its status."""
     is_search = bool(_SEARCH.search(without_quotes(stage.command)))
-    is_cut_off = stage.status == _BROKEN_PIPE and (has_result or stage.command == "yes")
-    if is_cut_off or (is_search and stage.status in (0, *_NO_MATCH)):
+    if stage.status == BROKEN_PIPE or (is_search and stage.status in (0, *_NO_MATCH)):
         return [], ""
     sections, resolve = split_output(stage.output, paths), _lenient(paths.resolver())
     output, problems = joined(sections), _read_reports([_encode(stage.output)], resolve)
@@ -305,6 +306,13 @@ def _require_whole_pipe(run: FinderRun, unfiltered: Sequence[Problem], has_stopp
         raise UnreadableFinder("its last search has matched, but printed nothing", _FORMATS)
 
 
+def _require_no_broken_pipe(run: FinderRun) -> None:
+    for stage in run.stages:
+        if stage.status == BROKEN_PIPE and stage.command != "yes":
+            reason = f"the command after `{stage.command[:200]}` cuts off its list"
+            raise UnreadableFinder(reason, "Remove that from the pipe")
+
+
 # Proof of an empty list -----------------------------------------------------------------------------
 
 
@@ -319,7 +327,7 @@ def _require_no_ignored_failure(run: FinderRun, stderr: str, *, has_result: bool
     """Status 1 may mean no match. What is sure to be a failure is refused before any agent is paid."""
     for command, status in run.ignored:
         words = _ENTER_FOLDER.sub("", without_quotes(command))
-        if status in (0, 1, _BROKEN_PIPE, _TERMINATED) or (status in _NO_MATCH and _SEARCH.search(words)):
+        if status in (0, 1, BROKEN_PIPE, _TERMINATED) or (status in _NO_MATCH and _SEARCH.search(words)):
             continue
         is_of_filter = _LAST_FILTER.search(words) and "&&" not in words and "pipefail" not in run.command
         if status in _NOT_STARTED or is_of_filter or not (has_result or _WRITES_FILE.search(words)):

@@ -7,6 +7,8 @@ option would not do anyway: a linter fails if it finds problems, so its output m
 import re
 from typing import NamedTuple
 
+BROKEN_PIPE = 141
+"""The status of a stage whose reader has not taken all of its output."""
 _QUOTED = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|`[^`]*`|\\.|\$\{[^}]*\}|\$\(\(.*?\)\)|[<>][&|]""", re.S)
 _COMMENT_OR_QUOTED = re.compile(rf"(?P<comment>(?<!\S)#[^\n]*)|{_QUOTED.pattern}", re.S)
 _TOKEN = re.compile(r"&&|\|\||[|;&()\n]|[^\s|;&()]+")
@@ -54,7 +56,8 @@ def trace_pipes(command: str) -> TracedCommand:
         record = f'"$convoy_pipe.{number}"'
         # The space keeps `$(` from becoming `$((`.
         insertions.append((start, -end, f" ( trap 'echo $? >>{record}.status' EXIT; "))
-        insertions.append((end, 0, f") | tee -a {record} "))
+        # A reader that ends early may kill tee alone, and the record would then look complete.
+        insertions.append((end, 0, f") | (tee -a {record} || echo {BROKEN_PIPE} >>{record}.status) "))
     line = command
     for position, _, text in sorted(insertions, reverse=True):
         line = line[:position] + text + line[position:]

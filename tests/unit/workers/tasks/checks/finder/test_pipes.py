@@ -12,6 +12,8 @@ from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage, trace_pipes
 TOOLS = """
 lint() { echo 'a.py:1: E1 long'; echo 'b.py:2: E2 unused'; echo 'Found 2 errors.'; return 1; }
 tsc() { echo 'a.ts(1,7): error TS1110: Type expected.'; return 2; }
+late() { trap '' PIPE; echo 'a.py:1: E1 long'; read _ <gone; echo 'b.py:2: E2 unused'; return 1; }
+first() { head -1; exec <&-; echo >gone; }
 ruff() { echo 'b.py:1:1: invalid-syntax: Expected a name'; return 1; }
 """
 
@@ -111,6 +113,7 @@ def test_a_filter_without_a_match_proves_zero(run, command):
         ("echo 'error: no configuration' | grep E1", "reported a failure"),
         ("lint | grep '[' 2>/dev/null | sort", "status 2"),
         ("lint | head -1 | grep E2", "cuts off"),
+        ("mkfifo gone; late | first | grep E2", "cuts off"),
         ("lint | grep -q E1", "printed nothing"),
         ("lint | tail -1", "reported a failure"),
         ("lint | wc -l", "names no file"),

@@ -1,8 +1,8 @@
 """How fast work lands in one workspace, which is one partition and one line of changes.
 
 Without conflicts each proposal changes a file of its own. With conflicts all proposals of a file are made on
-the same snapshot: the first one lands, each other one is merged by the service role `merge`. All are on the
-log before the clock starts; it stops when the last change can be read.
+the same snapshot: the first one lands, each other one is merged by the service role `merge`. The clock starts
+when the first proposal is sent to an open workspace, and stops when the last change can be read.
 
 The latency is that of a worker with an agent that answers at once: from its answer, through the stored
 result, the proposal and the projection, to the moment when a reader of the workspace sees the change.
@@ -121,19 +121,23 @@ def _opened(codec: Codec) -> Keyed:
 def _landed(
     testbed: BenchTestbed, records: Sequence[Keyed], expected: int, *processes: str
 ) -> tuple[float, str]:
-    """Changes a second, from the first that can be read to the last, and what bounds them."""
+    """Changes a second, and what bounds them."""
     with testbed.topics("merge") as topics:
-        load.send(testbed.kafka, topics.proposals, (_opened(Codec.create()), *records))
+        load.send(testbed.kafka, topics.proposals, [_opened(Codec.create())])
         with children(
             *((run_process, (testbed.kafka, testbed.redis, topics, one)) for one in processes)
         ) as all_:
-            rate, used = asyncio.run(_rate(testbed, topics, expected, all_))
+            rate, used = asyncio.run(_rate(testbed, topics, records, expected, all_))
             each = (f"{name} {1e3 * cpu:.1f} ms" for name, cpu in zip(processes, used, strict=True))
             return rate, f"CPU of each change: {', '.join(each)}"
 
 
 async def _rate(
-    testbed: BenchTestbed, topics: Topics, expected: int, processes: Sequence[BaseProcess]
+    testbed: BenchTestbed,
+    topics: Topics,
+    records: Sequence[Keyed],
+    expected: int,
+    processes: Sequence[BaseProcess],
 ) -> tuple[float, Sequence[float]]:
     """Changes a second, and the seconds of CPU that each took in each process."""
 
@@ -142,31 +146,31 @@ async def _rate(
 
     async with fleet_on(testbed.kafka, testbed.redis, topics) as fleet:
         workspaces = fleet.workspaces()
-        first, began, before = await _changes(workspaces), time.monotonic(), used()
-        changes, moved_at = first, began
+        await _until(workspaces, 0)
+        began, before = time.monotonic(), used()
+        await asyncio.to_thread(load.send, testbed.kafka, topics.proposals, records)
+        changes, moved_at = 0, began
         while changes < expected:
             await asyncio.sleep(0.01)
             check_alive(processes)
             now = await _changes(workspaces)
-            if not first and now:
-                first, began, before = now, time.monotonic(), used()
             if now > changes:
                 changes, moved_at = now, time.monotonic()
             if time.monotonic() > moved_at + STILL_SECONDS:
                 raise Wrong(
                     f"{changes} of {expected} proposals have landed, and no more for {STILL_SECONDS} s"
                 )
-        landed, elapsed = expected - first, time.monotonic() - began
-        cpu = [(after - was) / max(1, landed) for was, after in zip(before, used(), strict=True)]
-        return landed / elapsed, cpu
+        cpu = [(after - was) / expected for was, after in zip(before, used(), strict=True)]
+        return expected / (time.monotonic() - began), cpu
 
 
 async def _changes(workspaces: Workspaces) -> int:
+    """Return the number of changes that can be read, or -1 if the workspace can't."""
     try:
         view = await workspaces.view(WORKSPACE)
     except Unavailable:  # on a busy machine the projector takes long to start
-        return 0
-    return view.changes if view is not None else 0
+        return -1
+    return view.changes if view is not None else -1
 
 
 # Latency ----------------------------------------------------------------------------------------

@@ -3,6 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -42,7 +43,7 @@ def ask(script):
                 sandbox=sandbox,
                 checkout=checkout,
                 calls=calls,
-                activities=None,
+                activities=AsyncMock(),
             )
             return await COUNT.ask(agent, "Count")
 

@@ -3,7 +3,6 @@
 import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
-from unittest.mock import AsyncMock
 
 import msgspec
 import pytest

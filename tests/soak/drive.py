@@ -4,6 +4,7 @@ anything, or stands still.
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from itertools import islice
@@ -11,9 +12,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from codeconvoy.orchestrator.fleet import fleet as parts
+from codeconvoy.orchestrator.views.waiting import NOTHING_OBSERVED, standstill
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-from tests.soak.load import AWAY, PATHS, GatedLoad, Load, find_damage
+from tests.soak.load import AWAY, PATHS, GatedLoad, Load, find_damage, workspace_of
 from tests.soak.report import Report
 from tests.soak.schedule import PROCESSES, ROLES, Fault, in_strikes
 from tests.soak.testbed import SoakTestbed
@@ -42,6 +44,8 @@ class Drive:
         self._testbed, self._fleet, self._report, self._say = testbed, fleet, report, say
         self._workspaces = fleet.workspaces()
         self._began = time.monotonic()
+        self._beside: list[asyncio.Task[None]] = []
+        """What submits jobs and reads snapshots during the faults."""
 
     @property
     def _seconds(self) -> float:
@@ -58,8 +62,8 @@ class Drive:
                 gated = GatedLoad.begin(self._fleet, self._report.seed, directory / f"gated{number}", 0)
                 await self._strike_all(load, gated, islice(faults, FAULTS_A_WORKSPACE), seconds)
                 await self._check(load, gated)
-        except Standstill as standstill:
-            self._violated(str(standstill))
+        except Standstill as error:
+            self._violated(str(error))
         self._report.seconds = round(self._seconds, 1)
 
     def _violated(self, what: str) -> None:
@@ -70,11 +74,11 @@ class Drive:
 
     async def _strike_all(self, load: Load, gated: Load, faults: Iterator[Fault], seconds: float) -> None:
         """Strike the workspaces of both loads with these faults, while they are worked on and read."""
-        beside = [
+        self._beside = [
             asyncio.create_task(work) for work in (load.keep_busy(), gated.keep_busy(), self._read(load))
         ]
         try:
-            await self._wait_landed(load, 0, beside)
+            await self._wait_landed(load, 0)
             await self._kill_runner_in_batch(gated)
             for together in in_strikes(faults):
                 if self._seconds > seconds:
@@ -84,13 +88,14 @@ class Drive:
                 began = time.monotonic()
                 await asyncio.gather(*(asyncio.to_thread(self._testbed.strike, fault) for fault in together))
                 ended = time.monotonic()
-                await self._wait_landed(load, await self._changes(load), beside)
+                await self._wait_landed(load, await self._changes(load))
                 recovery = time.monotonic() - ended
                 for fault in together:
                     self._report.add_fault(fault, recovery)
                 done = f"done in {ended - began:.1f} s, recovered after {recovery:.1f} s"
                 self._say(f"{self._report.last_fault}; {done}")
         finally:
+            beside, self._beside = self._beside, []
             for task in beside:
                 task.cancel()
             await asyncio.wait(beside)
@@ -117,13 +122,10 @@ class Drive:
 
         return await self._until(count, "the workspace can be read")
 
-    async def _wait_landed(self, load: Load, since: int, beside: list["asyncio.Task[None]"]) -> None:
+    async def _wait_landed(self, load: Load, since: int) -> None:
         """Wait until every role has landed a change after this one."""
 
         async def landed() -> bool | None:
-            for task in beside:
-                if task.done():
-                    task.result()
             if await self._workspaces.view(load.repo.name) is None:
                 return None
             changes = await self._workspaces.changes(load.repo.name, since)
@@ -139,6 +141,9 @@ class Drive:
         """
         deadline, reason = time.monotonic() + STANDSTILL_SECONDS, ""
         while True:
+            for task in self._beside:
+                if task.done():
+                    task.result()
             for name in await asyncio.to_thread(self._testbed.restart_ended):
                 self._report.restarts[name] += 1
             try:
@@ -148,14 +153,28 @@ class Drive:
             except AWAY as away:
                 reason = f" ({away})"
             if time.monotonic() > deadline:
-                diagnosis = await asyncio.to_thread(self._diagnose)
-                raise Standstill(f"not within {STANDSTILL_SECONDS:.0f} s: {what}{reason}\n{diagnosis}")
+                processes, jobs = await asyncio.to_thread(self._diagnose), await self._describe_jobs()
+                # The most telling part comes last, since a CI system may show only the end of the output.
+                missed = f"not within {STANDSTILL_SECONDS:.0f} s: {what}{reason}"
+                raise Standstill(f"a standstill\n{processes}\n{jobs}\n{missed}")
             await asyncio.sleep(LOOK_SECONDS)
 
     def _diagnose(self) -> str:
         """What each process reports, and the end of its log."""
         members = [self._testbed.fleet[name] for name in PROCESSES]
         return "\n".join(f"{one.name}: {one.health()}\n  …{one.log()[-LOG_TAIL:]}" for one in members)
+
+    async def _describe_jobs(self) -> str:
+        """How the jobs have ended, and what each open one waits for."""
+        try:
+            jobs = await self._fleet.jobs().jobs()
+        except AWAY as away:
+            return f"the jobs can't be read: {away}"
+        lines = [f"jobs: {dict(Counter(f'{workspace_of(job)} {job.status}' for job in jobs))}"]
+        for job in (job for job in jobs if not job.ended):
+            tasks = ", ".join(f"{one.status} in round {one.task.round}" for one in job.tasks.values())
+            lines.append(f"{workspace_of(job)}: {tasks}. {standstill(job, NOTHING_OBSERVED)}")
+        return "\n".join(lines)
 
     # Checks -----------------------------------------------------------------------------------------
 

@@ -10,7 +10,7 @@ from tests.support.samples.git_repos import tree_of
 
 SECTIONS = 4
 QUICK = 3
-"""The first agents of a job end together, in different sections, so that the gate checks them as a batch.
+"""The first agents of a job end together, in different sections, so that the gate can check them as a batch.
 
 The others are still at work when those land."""
 FILES = {"journal/log": b"".join(b"section %d\n.\n.\n.\n" % number for number in range(SECTIONS))}

@@ -15,10 +15,12 @@ from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.views.waiting import NOTHING_OBSERVED, standstill
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
+from tests.soak import careless
 from tests.soak.load import AWAY, PATHS, GatedLoad, Load, find_damage, workspace_of
 from tests.soak.report import Report
 from tests.soak.schedule import PROCESSES, ROLES, Fault, in_strikes
 from tests.soak.testbed import SoakTestbed
+from tests.support.agents import tickets
 
 FAULTS_A_WORKSPACE = 10
 """Then all jobs are to end, everything is audited, and a new workspace begins."""
@@ -78,8 +80,8 @@ class Drive:
             asyncio.create_task(work) for work in (load.keep_busy(), gated.keep_busy(), self._read(load))
         ]
         try:
-            await self._wait_landed(load, 0)
             await self._kill_runner_in_batch(gated)
+            await self._wait_landed(load, 0)
             for together in in_strikes(faults):
                 if self._seconds > seconds:
                     return
@@ -101,14 +103,29 @@ class Drive:
             await asyncio.wait(beside)
 
     async def _kill_runner_in_batch(self, gated: Load) -> None:
-        """Kill the runner while it checks several proposals. A drawn fault would seldom hit that moment."""
+        """Kill the runner while it checks several proposals. A drawn fault would seldom hit that moment.
+
+        The runner is paused until they are queued: on a fast machine, it would check each one alone.
+        """
+
+        async def has_agents() -> bool | None:
+            roles = {one.task.role for job in await gated.jobs() for one in job.tasks.values()}
+            return tickets.ROLE in roles or None
+
+        async def have_proposed() -> bool | None:
+            view = await self._workspaces.view(gated.repo.name)
+            return (view is not None and view.changes + len(view.gate.queue) >= careless.QUICK) or None
 
         async def is_in_batch() -> bool | None:
             view = await self._workspaces.view(gated.repo.name)
             return (view is not None and any(len(run.tasks) > 1 for run in view.gate.running)) or None
 
+        runner = self._testbed.fleet["runner"]
+        await self._until(has_agents, "the preflight ends")
+        with runner.paused():
+            await self._until(have_proposed, "the first agents propose")
         await self._until(is_in_batch, "the gate checks a batch")
-        await asyncio.to_thread(self._testbed.fleet["runner"].kill)
+        await asyncio.to_thread(runner.kill)
         await asyncio.to_thread(self._testbed.launch, "runner")
         self._report.last_fault = "runner killed in the middle of a batch"
         self._say(self._report.last_fault)

@@ -47,7 +47,7 @@ class Drive:
         self._workspaces = fleet.workspaces()
         self._began = time.monotonic()
         self._beside: list[asyncio.Task[None]] = []
-        """What submits jobs and reads snapshots during the faults."""
+        """The asyncio tasks that submit jobs and read snapshots during the faults."""
 
     @property
     def _seconds(self) -> float:
@@ -105,7 +105,7 @@ class Drive:
     async def _kill_runner_in_batch(self, gated: Load) -> None:
         """Kill the runner while it checks several proposals. A drawn fault would seldom hit that moment.
 
-        The runner is paused until they are queued: on a fast machine, it would check each one alone.
+        The runner is paused until they are queued: otherwise it may check each one alone.
         """
 
         async def has_agents() -> bool | None:
@@ -182,7 +182,7 @@ class Drive:
         return "\n".join(f"{one.name}: {one.health()}\n  …{one.log()[-LOG_TAIL:]}" for one in members)
 
     async def _describe_jobs(self) -> str:
-        """How the jobs have ended, and what each open one waits for."""
+        """Count the jobs by workspace and status, and say what each open one waits for."""
         try:
             jobs = await self._fleet.jobs().jobs()
         except AWAY as away:

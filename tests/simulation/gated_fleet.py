@@ -205,5 +205,8 @@ class StubChecker:
             SeenRun(stack.head.changes, proposals, tree, begun, clock(), failed, is_whole=not request.tests)
         )
         lines = {line for entry in tree.values() for line in blobs[entry.blob].decode().splitlines()}
-        report = report_of(failed, (lines | {OUTAGE, "flaky"}) - failed)
+        lines |= {OUTAGE, "flaky"}
+        if fleet.plan.seed % 2 and not lines.issuperset(request.tests):  # as pytest does
+            return CheckRun(CheckOutcome.FAILED, "not found")
+        report = report_of(failed, lines - failed)
         return CheckRun(outcome, str(sorted(failed)), report if settings and settings.check_report else None)

@@ -26,10 +26,15 @@ from tests.support.fakes.workspaces import NAME
 from tests.support.worlds.task_world import Files, TaskWorld
 
 LIMIT_SECONDS = 1_000
+WHOLE_SECONDS, RECHECK_SECONDS = 0.003, 0.0001
+"""What runs report. The gate really waits for a share of it after a burst."""
 
 
 class GateWorld(TaskWorld):
-    """Each file is a test, which fails if it contains `broken`, or `needs NAME` without such a file."""
+    """Each file is a test, which fails if it contains `broken`, or `needs NAME` without such a file.
+
+    Like pytest, `recheck` runs nothing if one of its tests does not exist.
+    """
 
     def __init__(self, files: Mapping[str, bytes], *, width: int = 1, has_report: bool = False) -> None:
         super().__init__(files, gate=GateSettings(seconds=LIMIT_SECONDS, recheck="recheck" * has_report))
@@ -91,6 +96,9 @@ class GateWorld(TaskWorld):
                 files[path] = request.stack.blobs[entry.blob]
         if self.interfere and (other := await self.interfere(request)):
             return other
+        seconds = RECHECK_SECONDS if request.tests else WHOLE_SECONDS
+        if not files.keys() >= set(request.tests):
+            return CheckRun(CheckOutcome.FAILED, "not found", seconds=seconds)
         failed = _failures(files) & frozenset(request.tests or files)
         outcome = CheckOutcome.FAILED if failed else CheckOutcome.PASSED
         report = report_of(failed, set(files).intersection(request.tests or files) - failed)
@@ -99,6 +107,7 @@ class GateWorld(TaskWorld):
             f"FAILED {sorted(failed)}",
             report if self._has_report else None,
             is_fresh=request.is_fresh,
+            seconds=seconds,
         )
 
 

@@ -19,6 +19,8 @@ FAILURES, FLAKY_FAILURES = 2, 4
 """Failed runs before a head is red or a proposal is blamed: normally, and once the check has been flaky."""
 MAX_RECHECKED = 50
 """Failed tests with which the culprit is searched."""
+SINGLY_SHARE = 0.5
+"""The share of a whole run's time that may be spent on running failed tests one by one."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -68,6 +70,10 @@ class Evidence:
     def whole_runs(self, prefix: int) -> list[CheckRun]:
         """Return the runs of the whole check. A single proposal fails only by the full time limit."""
         return [run for run in self.runs[prefix] if not (run.tests or (run.is_cut_short and prefix <= 1))]
+
+    def recheck(self, prefix: int, tests: tuple[str, ...]) -> CheckRun | None:
+        """Return the latest run of exactly these tests."""
+        return next((run for run in reversed(self.runs[prefix]) if run.tests == tests), None)
 
     def regressions(self, prefix: int, run: CheckRun) -> Regressions:
         """Return the tests that are worse in a run on a prefix than on the head."""
@@ -178,28 +184,54 @@ def _on_red_head(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
 
 def _find_culprit(evidence: Evidence, failing: int) -> RunChecks | BlameFirst:
     """Narrow down the shortest prefix that has failed."""
-    if failing == 1:
-        return _prove(evidence)
-    tests = tuple(sorted(evidence.regressions(failing, evidence.whole_runs(failing)[-1]).failed))
-    by_tests = _recheck(evidence, failing, tests[:MAX_RECHECKED]) if evidence.can_recheck and tests else None
-    return by_tests or RunChecks(_spread(0, failing, evidence.width))
+    whole = evidence.whole_runs(failing)[-1]
+    tests = tuple(sorted(evidence.regressions(failing, whole).failed))[:MAX_RECHECKED]
+    is_searched = failing > 1 or evidence.recheck(1, tests) is not None
+    if evidence.can_recheck and tests and is_searched and (move := _recheck(evidence, failing, tests, whole)):
+        return move
+    return _prove(evidence) if failing == 1 else RunChecks(_spread(0, failing, evidence.width))
 
 
-def _recheck(evidence: Evidence, failing: int, tests: tuple[str, ...]) -> RunChecks | BlameFirst | None:
-    """Search with the failed tests alone. Return None if they fail on the head when they are run alone."""
-    runs = {n: run for n in range(failing) for run in evidence.runs[n] if run.tests == tests}
+def _recheck(
+    evidence: Evidence, failing: int, tests: tuple[str, ...], whole: CheckRun
+) -> RunChecks | BlameFirst | None:
+    """Search with the tests that have failed in `whole`. Return None if they can't tell good from bad."""
+    runs = {n: run for n in range(failing + 1) if (run := evidence.recheck(n, tests))}
     # Only the report counts: the command also fails on a prefix that doesn't have such a test yet.
-    first_bad = min((n for n, run in runs.items() if run.failed_tests.intersection(tests)), default=failing)
-    last_good = max((n for n in runs if n < first_bad), default=-1)
+    first_bad = min((n for n, run in runs.items() if run.failed_tests.intersection(tests)), default=None)
+    if first_bad is None:
+        if failing not in runs:
+            return RunChecks((failing,), tests)
+        # Tests that pass alone are flaky, or fail only after others. A second whole run tells which.
+        failures = sum(len(evidence.whole_runs(prefix)) for prefix in range(1, evidence.size + 1))
+        return RunChecks((failing,)) if runs[failing].has_passed and failures == 1 else None
     if first_bad == 0:
         return None
+    last_good = max((n for n in runs if n < first_bad), default=-1)
     if first_bad - last_good > 1:
         return RunChecks(_spread(last_good, first_bad, evidence.width), tests)
     if last_good > 0:
-        is_conclusive = runs[last_good].junit is not None
-        return RunChecks((last_good,)) if is_conclusive or first_bad < failing else None
+        return _recheck_singly(evidence, last_good, runs[last_good], whole) or RunChecks((last_good,))
     # Only a whole report can be compared with that of a red head.
     return _prove(evidence, tests if judge_head(evidence) and not evidence.is_flaky else ())
+
+
+def _recheck_singly(
+    evidence: Evidence, prefix: int, together: CheckRun, whole: CheckRun
+) -> RunChecks | BlameFirst | None:
+    """Look for an earlier culprit if a recheck has run nothing, as pytest does if one of its tests is missing.
+
+    Return None if there is none, or if a run for each test would take about as long as the whole check.
+    """
+    if together.junit is not None or len(together.tests) * together.seconds > SINGLY_SHARE * whole.seconds:
+        return None
+    failed = []
+    for test in together.tests:
+        if (run := evidence.recheck(prefix, (test,))) is None:
+            return RunChecks((prefix,), (test,))
+        if test in run.failed_tests:
+            failed.append(test)
+    return _recheck(evidence, prefix, tuple(failed), whole) if 0 < len(failed) < len(together.tests) else None
 
 
 def _prove(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | BlameFirst:

@@ -89,11 +89,63 @@ def test_exactly_the_culprits_are_sent_back(width: int, has_report: bool) -> Non
 
 
 @pytest.mark.parametrize("culprit", range(8))
-@pytest.mark.parametrize(("has_report", "whole_runs"), [(False, 7), (True, 4)])
+@pytest.mark.parametrize(("has_report", "whole_runs"), [(False, 7), (True, 3)])
 def test_the_search_takes_few_whole_runs(culprit: int, has_report: bool, whole_runs: int) -> None:
     world = fill(GateWorld({"a": b""}, has_report=has_report), 8, culprit)
     world.drain()
     assert sum(not request.tests for request in world.requests) <= whole_runs
+
+
+@pytest.mark.parametrize("culprits", [(0, 1), (2, 7), (1, 4, 6), (5, 6, 7)])
+def test_each_of_several_new_failing_tests_costs_two_whole_runs(culprits: tuple[int, ...]) -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 8, *culprits)
+    world.drain()
+    assert world.blamed() == {f"t{number}" for number in culprits}
+    rest = 2  # the other changes may need two batches, which have shrunk
+    assert sum(not request.tests for request in world.requests) <= 2 * len(culprits) + rest
+
+
+def test_an_agent_hears_of_all_its_failing_tests_and_of_no_others() -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 2)
+    world.queue("early", {"x1": b"broken", "x2": b"broken"})
+    world.queue("late", {"y": b"broken"})
+    world.drain()
+    assert world.answer("early").check_output.endswith("Tests that fail only with it: x1, x2")
+    assert world.answer("late").check_output.endswith("Tests that fail only with it: y")
+
+
+def test_many_tests_are_not_run_one_by_one_if_the_whole_check_is_quicker() -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 3)
+    world.queue("many", {f"x{number}": b"broken" for number in range(30)})
+    world.drain()
+    assert world.blamed() == {"many"}
+    assert {len(request.tests) for request in world.requests} == {0, 30}
+
+
+@pytest.mark.parametrize("culprit", [0, 7, 15])
+def test_a_test_that_fails_only_after_others_is_found_by_bisection(culprit: int) -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 16, culprit)
+
+    async def pass_alone(request: CheckRequest) -> CheckRun | None:
+        return CheckRun(CheckOutcome.PASSED, "", report_of([], request.tests)) if request.tests else None
+
+    world.interfere = pass_alone
+    world.drain()
+    assert world.blamed() == {f"t{culprit}"}
+    assert sum(not request.tests for request in world.requests) <= 10
+
+
+def test_a_flaky_test_costs_a_batch_one_more_whole_run() -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 16)
+    failures = [CheckRun(CheckOutcome.FAILED, "", report_of(["a"]))]
+
+    async def fail_once(request: CheckRequest) -> CheckRun | None:
+        return failures.pop() if failures else None
+
+    world.interfere = fail_once
+    world.drain()
+    assert (world.blamed(), world.state.green, world.state.flaky) == (set(), 16, 1)
+    assert [request.prefix for request in world.requests if not request.tests] == [16, 16]
 
 
 def test_of_two_changes_that_are_red_together_the_later_one_gets_the_output() -> None:

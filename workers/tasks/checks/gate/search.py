@@ -187,7 +187,8 @@ def _find_culprit(evidence: Evidence, failing: int) -> RunChecks | BlameFirst:
     whole = evidence.whole_runs(failing)[-1]
     tests = tuple(sorted(evidence.regressions(failing, whole).failed))[:MAX_RECHECKED]
     is_searched = failing > 1 or evidence.recheck(1, tests) is not None
-    if evidence.can_recheck and tests and is_searched and (move := _recheck(evidence, failing, tests, whole)):
+    can_recheck = evidence.can_recheck and "" not in map(whole.arguments.get, tests)
+    if can_recheck and tests and is_searched and (move := _recheck(evidence, failing, tests, whole)):
         return move
     return _prove(evidence) if failing == 1 else RunChecks(_spread(0, failing, evidence.width))
 
@@ -212,14 +213,31 @@ def _recheck(
         return RunChecks(_spread(last_good, first_bad, evidence.width), tests)
     if last_good > 0:
         return _recheck_singly(evidence, last_good, runs[last_good], whole) or RunChecks((last_good,))
+    return _prove(evidence, tests if _is_recheck_enough(evidence, runs[0], runs[1]) else ())
+
+
+def _is_recheck_enough(evidence: Evidence, without: CheckRun, alone: CheckRun) -> bool:
+    """Return whether the rechecks without the first proposal and with it alone suffice to blame it."""
     # Only a whole report can be compared with that of a red head.
-    return _prove(evidence, tests if judge_head(evidence) and not evidence.is_flaky else ())
+    if not judge_head(evidence) or evidence.is_flaky:
+        return False
+    # If nothing has run on the head, the failed test may be an old one that never passes by itself.
+    if without.junit is None and not alone.failed_tests.issuperset(alone.tests):
+        return False
+    # The agent must also hear of a test that fails only after others.
+    return all(
+        whole.failed_tests.intersection(run.tests) <= run.failed_tests
+        for prefix in range(1, evidence.size + 1)
+        for whole in evidence.whole_runs(prefix)
+        for run in evidence.runs[prefix]
+        if run.junit
+    )
 
 
 def _recheck_singly(
     evidence: Evidence, prefix: int, together: CheckRun, whole: CheckRun
 ) -> RunChecks | BlameFirst | None:
-    """Look for an earlier culprit if a recheck has run nothing, as pytest does if one of its tests is missing.
+    """Look for an earlier culprit if a recheck has run nothing, as pytest does if one test is missing.
 
     Return None if there is none, or if a run for each test would take about as long as the whole check.
     """
@@ -259,7 +277,7 @@ def _prove(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | Blame
         regressions.names & names or (prefix == 1 and (is_steady or not (regressions.names and names)))
         for prefix, names in before
     ):
-        return RunChecks((1,) if tests else (0,))
+        return RunChecks((0,))
     # If a stack fails by chance, all of its parts pass, and the search always ends at its last proposal.
     may_be_chance = not tests and len(before) == 1 and len(alone) == FAILURES and alone[0].proposals > 1
     if may_be_chance or (evidence.is_flaky and not is_steady):

@@ -135,6 +135,62 @@ def test_a_test_that_fails_only_after_others_is_found_by_bisection(culprit: int)
     assert sum(not request.tests for request in world.requests) <= 10
 
 
+def test_the_search_ends_if_the_batch_has_failed_without_a_report() -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 8, 4)
+
+    async def crash(request: CheckRequest) -> CheckRun | None:
+        assert len(world.requests) < 30
+        return FAILURE if {"f4", "f7"} <= request.stack.edited(request.prefix).keys() else None
+
+    world.interfere = crash
+    world.drain()
+    assert world.blamed() == {"t4"}
+
+
+@pytest.mark.parametrize("place", [0, 3])
+def test_an_agent_also_hears_of_a_test_that_fails_only_after_others(place: int) -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), place)
+    world.queue("culprit", {"x": b"broken", "y": b"broken"})
+    if not place:
+        fill(world, 3)
+
+    async def pass_alone(request: CheckRequest) -> CheckRun | None:
+        is_rechecked = request.tests and "y" in request.stack.edited(request.prefix)
+        return CheckRun(CheckOutcome.FAILED, "", report_of(["x"], ["y"])) if is_rechecked else None
+
+    world.interfere = pass_alone
+    world.drain()
+    assert world.answer("culprit").check_output.endswith("Tests that fail only with it: x, y")
+
+
+def test_a_change_is_not_blamed_for_an_old_test_that_always_fails_alone() -> None:
+    world = GateWorld({"old": b"needs library", "library": b""}, has_report=True)
+    world.queue("sound", {"new": b"needs library"})
+    world.queue("culprit", {"library": None})
+
+    async def fail_alone(request: CheckRequest) -> CheckRun | None:
+        edited = request.stack.edited(request.prefix)
+        is_sound = request.tests and "new" in edited and "library" not in edited
+        return CheckRun(CheckOutcome.FAILED, "", report_of(["old"], ["new"])) if is_sound else None
+
+    world.interfere = fail_alone
+    world.drain()
+    assert world.blamed() == {"culprit"}
+
+
+def test_a_test_that_cannot_be_named_is_not_rechecked() -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 8, 5)
+
+    async def fail_unnamed(request: CheckRequest) -> CheckRun | None:
+        failure = CheckRun(CheckOutcome.FAILED, "FAILED", report_of(["f5"]), arguments={"f5": ""})
+        return failure if "f5" in request.stack.edited(request.prefix) else None
+
+    world.interfere = fail_unnamed
+    world.drain()
+    assert world.blamed() == {"t5"}
+    assert not any(request.tests for request in world.requests)
+
+
 def test_a_flaky_test_costs_a_batch_one_more_whole_run() -> None:
     world = fill(GateWorld({"a": b""}, has_report=True), 16)
     failures = [CheckRun(CheckOutcome.FAILED, "", report_of(["a"]))]

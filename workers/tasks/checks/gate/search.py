@@ -239,9 +239,10 @@ def _recheck_singly(
 ) -> RunChecks | BlameFirst | None:
     """Look for an earlier culprit if a recheck has run nothing, as pytest does if one test is missing.
 
-    Return None if there is none, or if a run for each test would take about as long as the whole check.
+    Return None if there is none, or if a run for each test would install, or take too long.
     """
-    if together.junit is not None or len(together.tests) * together.seconds > SINGLY_SHARE * whole.seconds:
+    is_slow = together.has_prepared or len(together.tests) * together.seconds > SINGLY_SHARE * whole.seconds
+    if together.junit is not None or is_slow:
         return None
     failed = []
     for test in together.tests:

@@ -122,6 +122,20 @@ def test_many_tests_are_not_run_one_by_one_if_the_whole_check_is_quicker() -> No
     assert {len(request.tests) for request in world.requests} == {0, 30}
 
 
+def test_tests_are_not_run_one_by_one_if_each_run_would_install() -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 1)
+    world.queue("two", {"x": b"broken", "y": b"broken"})
+
+    async def install(request: CheckRequest) -> CheckRun | None:
+        is_refused = request.tests and "x" not in request.stack.edited(request.prefix)
+        return CheckRun(CheckOutcome.FAILED, "not found", has_prepared=True) if is_refused else None
+
+    world.interfere = install
+    world.drain()
+    assert world.blamed() == {"two"}
+    assert {request.tests for request in world.requests} == {(), ("x", "y")}
+
+
 @pytest.mark.parametrize("culprit", [0, 7, 15])
 def test_a_test_that_fails_only_after_others_is_found_by_bisection(culprit: int) -> None:
     world = fill(GateWorld({"a": b""}, has_report=True), 16, culprit)

@@ -197,6 +197,10 @@ class StubChecker:
         failed |= {OUTAGE} if fleet.outage[0] <= clock() < fleet.outage[1] else set()
         failed |= {"flaky"} if random.random() < fleet.flakiness else set()
         failed &= frozenset(request.tests or failed)
+        lines = {line for entry in tree.values() for line in blobs[entry.blob].decode().splitlines()}
+        lines |= {OUTAGE, "flaky"}
+        if fleet.plan.seed % 2 and not lines.issuperset(request.tests):  # as pytest does
+            return CheckRun(CheckOutcome.FAILED, "not found")
         if not failed and not request.tests:
             fleet.passed.append(tree)
         outcome, settings = CheckOutcome.FAILED if failed else CheckOutcome.PASSED, stack.head.base.gate
@@ -204,9 +208,5 @@ class StubChecker:
         fleet.runs.append(
             SeenRun(stack.head.changes, proposals, tree, begun, clock(), failed, is_whole=not request.tests)
         )
-        lines = {line for entry in tree.values() for line in blobs[entry.blob].decode().splitlines()}
-        lines |= {OUTAGE, "flaky"}
-        if fleet.plan.seed % 2 and not lines.issuperset(request.tests):  # as pytest does
-            return CheckRun(CheckOutcome.FAILED, "not found")
         report = report_of(failed, lines - failed)
         return CheckRun(outcome, str(sorted(failed)), report if settings and settings.check_report else None)

@@ -27,7 +27,7 @@ from tests.support.worlds.task_world import Files, TaskWorld
 
 LIMIT_SECONDS = 1_000
 WHOLE_SECONDS, RECHECK_SECONDS = 0.003, 0.0001
-"""What runs report. The gate really waits for a share of it after a burst."""
+"""The durations that runs report. They are short, because the gate waits for a share of them."""
 
 
 class GateWorld(TaskWorld):

@@ -186,9 +186,10 @@ def _find_culprit(evidence: Evidence, failing: int) -> RunChecks | BlameFirst:
     """Narrow down the shortest prefix that has failed."""
     whole = evidence.whole_runs(failing)[-1]
     tests = tuple(sorted(evidence.regressions(failing, whole).failed))[:MAX_RECHECKED]
-    is_searched = failing > 1 or evidence.recheck(1, tests) is not None
+    # A proposal that has failed alone needs no search, unless rechecks have led to it.
+    is_searching = failing > 1 or evidence.recheck(1, tests) is not None
     can_recheck = evidence.can_recheck and "" not in map(whole.arguments.get, tests)
-    if can_recheck and tests and is_searched and (move := _recheck(evidence, failing, tests, whole)):
+    if can_recheck and tests and is_searching and (move := _recheck(evidence, failing, tests, whole)):
         return move
     return _prove(evidence) if failing == 1 else RunChecks(_spread(0, failing, evidence.width))
 
@@ -196,7 +197,7 @@ def _find_culprit(evidence: Evidence, failing: int) -> RunChecks | BlameFirst:
 def _recheck(
     evidence: Evidence, failing: int, tests: tuple[str, ...], whole: CheckRun
 ) -> RunChecks | BlameFirst | None:
-    """Search with the tests that have failed in `whole`. Return None if they can't tell good from bad."""
+    """Search with the tests that have failed in `whole`. Return None if that needs whole runs."""
     runs = {n: run for n in range(failing + 1) if (run := evidence.recheck(n, tests))}
     # Only the report counts: the command also fails on a prefix that doesn't have such a test yet.
     first_bad = min((n for n, run in runs.items() if run.failed_tests.intersection(tests)), default=None)
@@ -224,7 +225,7 @@ def _is_recheck_enough(evidence: Evidence, without: CheckRun, alone: CheckRun) -
     # If nothing has run on the head, the failed test may be an old one that never passes by itself.
     if without.junit is None and not alone.failed_tests.issuperset(alone.tests):
         return False
-    # The agent must also hear of a test that fails only after others.
+    # The agent must also get the failure of a test that fails only after others.
     return all(
         whole.failed_tests.intersection(run.tests) <= run.failed_tests
         for prefix in range(1, evidence.size + 1)
@@ -239,7 +240,7 @@ def _recheck_singly(
 ) -> RunChecks | BlameFirst | None:
     """Look for an earlier culprit if a recheck has run nothing, as pytest does if one test is missing.
 
-    Return None if there is none, or if a run for each test would install, or take too long.
+    Return None if there is none, or if a run for each test would run `prepare`, or take too long.
     """
     is_slow = together.has_prepared or len(together.tests) * together.seconds > SINGLY_SHARE * whole.seconds
     if together.junit is not None or is_slow:

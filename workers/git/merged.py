@@ -52,11 +52,14 @@ def touched_paths(repo: pygit2.Repository, base: str, head: str, commit: str) ->
     ancestor, ours, theirs = (repo[commit_id].peel(pygit2.Tree) for commit_id in (base, head, commit))
     merged = repo.merge_trees(ancestor, ours, theirs)
     touched = {os.fsdecode(delta.new_file.raw_path) for delta in merged.diff_to_tree(ours).deltas}
-    return touched | {side.path for sides in merged.conflicts or () for side in sides if side is not None}
+    return touched.union(conflicts_of(merged))
 
 
 def conflicting_paths(repo: pygit2.Repository, branch: str, ref: str) -> list[str]:
     if contains(repo, branch, ref):
         return []
-    merged = repo.merge_commits(pygit2.Oid(hex=branch), pygit2.Oid(hex=ref))
+    return conflicts_of(repo.merge_commits(pygit2.Oid(hex=branch), pygit2.Oid(hex=ref)))
+
+
+def conflicts_of(merged: pygit2.Index) -> list[str]:
     return sorted({side.path for sides in merged.conflicts or () for side in sides if side is not None})

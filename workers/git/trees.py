@@ -3,7 +3,7 @@
 Paths are text as Python's file system functions give it: bytes that are not UTF-8 are surrogates.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import pygit2
 from pygit2.enums import DiffOption, FileMode
@@ -61,6 +61,27 @@ def changed_files(
         _text(delta.new_file.raw_path): (_side(delta.old_file), _side(delta.new_file))
         for delta in diff.deltas
     }
+
+
+def changed_paths(commit: pygit2.Commit) -> set[str]:
+    """Return the paths that a commit has changed. Unlike a diff by libgit2, this reads no equal folders."""
+    paths: set[str] = set()
+    pending: list[tuple[bytes, Iterable[pygit2.Object], Iterable[pygit2.Object]]]
+    pending = [(b"", commit.parents[0].tree, commit.tree)]
+    while pending:
+        folder, before, after = pending.pop()
+        old = {item.raw_name or b"": item for item in before}
+        new = {item.raw_name or b"": item for item in after}
+        for name in old.keys() | new.keys():
+            sides = (old.get(name), new.get(name))
+            present = [item for item in sides if item is not None]
+            if len({(item.id, item.filemode) for item in present}) < len(present):
+                continue
+            if not all(isinstance(item, pygit2.Tree) for item in present):
+                paths.add(_text(folder + name))
+            first, second = (item if isinstance(item, pygit2.Tree) else () for item in sides)
+            pending.append((folder + name + b"/", first, second))
+    return paths
 
 
 def _side(file: pygit2.DiffFile) -> Entry | None:

@@ -1,0 +1,120 @@
+"""Which commits of a result a branch has, after what people do with plain git."""
+
+from pathlib import Path
+
+import pygit2
+import pytest
+
+from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git.comparison import Comparison, compare_result
+from tests.support.samples.git_repos import commit, git, repository
+
+
+def lines(**edits: str) -> bytes:
+    return "".join(f"{edits.get(name, name)}\n" for name in "abcdefghi").encode()
+
+
+@pytest.fixture
+def repo(tmp_path: Path) -> Path:
+    """Has a result with three goals, on a commit of the user. The first and the last share a file."""
+    repo = repository(tmp_path / "repo", {"shared.txt": lines()})
+    commit(repo, {"mine.txt": b"mine\n"}, "Mine")
+    git(repo, "tag", "base")
+    git(repo, "switch", "-c", "result")
+    land(repo, 1, {"shared.txt": lines(a="1")})
+    land(repo, 2, {"src/new.txt": b"2\n"})
+    land(repo, 3, {"shared.txt": lines(a="1", i="3")})
+    git(repo, "switch", "main")
+    return repo
+
+
+def land(repo: Path, number: int, files: dict[str, bytes | None]) -> None:
+    commit(repo, files, trailers.message("Goal", trailers.Trailers("w", number, "job", f"t{number}")))
+
+
+def compare(repo: Path) -> Comparison:
+    return compare_result(
+        pygit2.Repository(repo), "w", *git(repo, "rev-parse", "base", "result", "main").split()
+    )
+
+
+def subjects(commits) -> list[str]:
+    return [one.message.partition("\n")[0] for one in commits]
+
+
+@pytest.mark.parametrize(
+    ("commands", "applied"),
+    [
+        ([], set()),
+        (["merge --no-edit result~1"], {"t1", "t2"}),
+        (["cherry-pick base..result"], {"t1", "t2", "t3"}),
+        (["cherry-pick result"], {"t3"}),
+        (["cherry-pick result~1", "revert --no-edit HEAD"], {"t2"}),
+        (["cherry-pick -n result", "commit -m Reworded"], {"t3"}),
+        (["merge --squash result~1", "commit --no-edit"], {"t1", "t2"}),
+        (["merge --squash result", "commit -m Reworded", "revert --no-edit HEAD"], {"t1", "t2", "t3"}),
+    ],
+)
+def test_a_goal_is_applied_however_it_got_there(repo, commands, applied):
+    commit(repo, {"later.txt": b"later\n"})
+    for command in commands:
+        git(repo, *command.split())
+    compared = compare(repo)
+    assert compared.applied_tasks == applied
+    assert compared.pending_tasks == {"t1", "t2", "t3"} - applied
+    assert compared.conflicts == ()
+
+
+def test_a_reworded_squash_holds_a_goal_whose_lines_a_later_one_has_edited(repo):
+    git(repo, "switch", "result")
+    land(repo, 4, {"shared.txt": lines(a="4", i="3")})
+    git(repo, "switch", "main")
+    git(repo, "merge", "--squash", "result")
+    commit(repo, {}, "Reworded")
+    assert compare(repo).applied_tasks == {"t1", "t2", "t3", "t4"}
+
+
+@pytest.mark.parametrize("was_squashed", [False, True])
+def test_an_undo_is_pending_although_the_branch_has_edited_its_file(repo, was_squashed):
+    if was_squashed:
+        git(repo, "merge", "--squash", "result")
+    else:
+        (repo / "shared.txt").write_bytes(lines(e="mine"))
+    commit(repo, {}, "Reworded")
+    git(repo, "switch", "result")
+    land(repo, 4, {"shared.txt": lines(i="3")})
+    assert "t4" in compare(repo).pending_tasks
+
+
+def test_only_the_goal_with_the_same_lines_conflicts(repo):
+    commit(repo, {"shared.txt": lines(i="mine")})
+    compared = compare(repo)
+    assert compared.conflicting_tasks == {"t3"}
+    assert compared.conflicts == ("shared.txt",)
+
+
+def test_an_applied_goal_does_not_conflict_with_later_edits_of_its_lines(repo):
+    git(repo, "cherry-pick", "result")
+    commit(repo, {"shared.txt": lines(i="mine")})
+    assert compare(repo).conflicts == ()
+
+
+def test_an_amended_commit_of_the_user_is_a_copy_and_no_conflict(repo):
+    (repo / "mine.txt").write_text("better\n")
+    git(repo, "commit", "--all", "--amend", "--no-edit")
+    compared = compare(repo)
+    assert subjects(compared.copied) == ["Mine"]
+    assert not compared.foreign
+    assert compared.conflicts == ()
+
+
+def test_commits_of_another_branch_are_foreign_and_those_on_the_result_are_its_own(repo):
+    git(repo, "switch", "-c", "feature")
+    commit(repo, {"taken.txt": b"x\n"}, "Taken in")
+    git(repo, "switch", "result")
+    git(repo, "merge", "--no-edit", "feature")
+    commit(repo, {"fix.txt": b"x\n"}, "Fix by hand")
+    git(repo, "branch", "-f", "main", "base~1")
+    compared = compare(repo)
+    assert subjects(compared.foreign) == ["Mine", "Taken in"]
+    assert subjects(compared.pending) == ["Goal", "Goal", "Goal", "Fix by hand"]

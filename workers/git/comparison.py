@@ -1,0 +1,228 @@
+"""Compares a result with a branch of the user: which commits the branch has, and which conflict with it.
+
+Only git is asked, and no ref changes. The branch has a commit if it contains it, or a copy that a rebase, a
+cherry-pick or a squash has made. That remains so if the user has edited or reverted the copy since.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+import pygit2
+
+from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.merged import conflicts_of, is_merged
+from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
+from codeconvoy.workers.git.picks import base_without, merge_change
+from codeconvoy.workers.git.trees import changed_paths
+
+_SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
+"""Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""
+_TASK = re.compile(r"^\s*Convoy-Task: (\S+)$", re.MULTILINE)
+_CHANGE = re.compile(r"^\s*Convoy-Change: (\d+)$", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The commits of a result, as a branch sees them. Each list begins with the oldest, and has no merges."""
+
+    applied: Sequence[pygit2.Commit]
+    """The workspace's commits that the branch has."""
+    pending: Sequence[pygit2.Commit]
+    """The result's own commits that the branch lacks, with those that people have added to the result."""
+    foreign: Sequence[pygit2.Commit]
+    """The commits that the result builds on and the branch lacks: of another branch, or dropped since."""
+    copied: Sequence[pygit2.Commit]
+    """The commits that the branch has only under another id. A merge would bring them a second time."""
+    conflicting: Sequence[pygit2.Commit] = ()
+    """The pending commits that conflict with the branch."""
+    conflicts: tuple[str, ...] = ()
+    """The files in which they do."""
+
+    @property
+    def pending_tasks(self) -> set[str]:
+        return _tasks_of(self.pending)
+
+    @property
+    def applied_tasks(self) -> set[str]:
+        """The ids of the tasks all of whose commits the branch has."""
+        return _tasks_of(self.applied) - self.pending_tasks
+
+    @property
+    def conflicting_tasks(self) -> set[str]:
+        return _tasks_of(self.conflicting)
+
+
+def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: str, head: str) -> Comparison:
+    """Compare a result with a branch.
+
+    Args:
+        repo: holds all three commits.
+        workspace: the name of the result's workspace.
+        base: the commit that the workspace began with.
+        result: a commit of the result branch, usually its tip.
+        head: the tip of the user's branch.
+    """
+    absent = [commit for commit in walk(repo, result, [head]) if len(commit.parent_ids) == 1][::-1]
+    copies = _Branch(repo, base, head).find_copies(result, absent)
+    lacking = [commit for commit in absent if commit.id not in copies]
+    own = _own_commits(repo, workspace, base, result, {commit.id for commit in lacking})
+    pending = [commit for commit in lacking if commit.id in own]
+    foreign = [commit for commit in lacking if commit.id not in own]
+    copied = [commit for commit in absent if commit.id in copies]
+    conflicts = _conflicts(repo, result, head, [*foreign, *copied]) if pending else ()
+    applied = [
+        commit
+        for commit in walk(repo, result, [base])
+        if len(commit.parent_ids) == 1 and commit.id not in own and _is_of(workspace, commit)
+    ]
+    conflicting = _find_conflicting(repo, pending, head, conflicts)
+    return Comparison(applied[::-1], pending, foreign, copied, conflicting, conflicts)
+
+
+def _is_of(workspace: str, commit: pygit2.Commit) -> bool:
+    named = trailers.parse(trailers.text_of(commit))
+    return named is not None and named.workspace == workspace
+
+
+def _tasks_of(commits: Sequence[pygit2.Commit]) -> set[str]:
+    named = (trailers.parse(trailers.text_of(commit)) for commit in commits)
+    return {trailer.task for trailer in named if trailer and trailer.task}
+
+
+def _own_commits(
+    repo: pygit2.Repository, workspace: str, base: str, result: str, lacking: Collection[pygit2.Oid]
+) -> set[pygit2.Oid]:
+    """Return those of the lacking commits that were made on the result branch.
+
+    The commits of the user's branch reach it as second parents, or were there before the workspace began.
+    """
+    first_parents = walk(repo, result, [base])
+    first_parents.simplify_first_parent()
+    on_branch = {commit.id for commit in first_parents}
+    own: set[pygit2.Oid] = set()
+    after_own: set[pygit2.Oid] = set()
+    for commit in reversed(list(walk(repo, result, [base]))):
+        follows_own = not after_own.isdisjoint(commit.parent_ids)
+        if commit.id in lacking and (follows_own or commit.id in on_branch or _is_of(workspace, commit)):
+            own.add(commit.id)
+        if follows_own or commit.id in own:
+            after_own.add(commit.id)
+    start = repo[base].peel(pygit2.Commit)
+    if start.id in lacking and trailers.text_of(start).strip() == UNCOMMITTED_MESSAGE:
+        own.add(start.id)  # the user has asked for it, and no branch has ever had it
+    return own
+
+
+def _conflicts(
+    repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]
+) -> tuple[str, ...]:
+    if not left_out:
+        return tuple(conflicts_of(repo.merge_commits(pygit2.Oid(hex=head), pygit2.Oid(hex=result))))
+    base = base_without(repo, result, head, left_out)
+    trees = (repo[commit].peel(pygit2.Tree) for commit in (base, head, result))
+    return tuple(conflicts_of(repo.merge_trees(*trees)))
+
+
+def _find_conflicting(
+    repo: pygit2.Repository, pending: Sequence[pygit2.Commit], head: str, conflicts: Collection[str]
+) -> Sequence[pygit2.Commit]:
+    """Return the commits that cause the conflicts. Others may have edited other lines of the same files."""
+    if not conflicts:
+        return ()
+    # If the branch has renamed a file, the conflict may have a path that no commit has touched.
+    suspects = [commit for commit in pending if not changed_paths(commit).isdisjoint(conflicts)] or pending
+    if len(suspects) == 1:
+        return suspects
+    tree = repo[head].peel(pygit2.Tree)
+    conflicting = []
+    for commit in pending:
+        merged = merge_change(repo, commit, tree)
+        if merged.conflicts is None:
+            tree = repo[merged.write_tree(repo)].peel(pygit2.Tree)
+        elif commit in suspects:
+            conflicting.append(commit)
+    return conflicting or suspects
+
+
+class _Branch:
+    """The commits that the user's branch has gained since a workspace began."""
+
+    def __init__(self, repo: pygit2.Repository, base: str, head: str) -> None:
+        self._repo = repo
+        self._head = head
+        self._commits = list(walk(repo, head, [base]))
+
+    def find_copies(self, result: str, commits: Sequence[pygit2.Commit]) -> set[pygit2.Oid]:
+        """Return those commits of a result, given oldest first, that the branch has under another id."""
+        if not (self._commits and commits):
+            return set()
+        unsquashed = {commit.id for commit in walk(self._repo, result, [self._head, *self._squashed()])}
+        copies = {commit.id for commit in commits if commit.id not in unsquashed or self._is_named(commit)}
+        for commit in reversed(commits):
+            if commit.id in copies or not self._has_edits_of(commit):
+                continue
+            copies.add(commit.id)
+            # A squash holds only the last version of lines that several commits have edited.
+            if is_merged(self._repo, str(commit.id), self._head):
+                copies.update(earlier.id for earlier in walk(self._repo, str(commit.id), [self._head]))
+        return copies
+
+    def _squashed(self) -> Iterator[str]:
+        for commit in self._commits:
+            for named in _SQUASHED.findall(trailers.text_of(commit)):
+                if isinstance(self._repo.get(named), pygit2.Commit):
+                    yield named
+
+    def _is_named(self, commit: pygit2.Commit) -> bool:
+        """Return whether a commit here has the trailers of this one or, for a person's, its authorship."""
+        named = trailers.parse(trailers.text_of(commit))
+        if named is None:
+            paths = changed_paths(commit)
+            others = self._by_authorship.get(_authorship(commit), ())
+            return any(not paths.isdisjoint(changed_paths(other)) for other in others)
+        return not self._changes.isdisjoint({(named.task, named.change), (named.task, None)})
+
+    def _has_edits_of(self, commit: pygit2.Commit) -> bool:
+        """Return whether one commit here has made all the edits that this one makes."""
+        paths = changed_paths(commit)
+        return any(
+            self._holds(other, commit) and not self._holds(other.parents[0], commit)
+            for other, edited in self._edits
+            if paths and paths <= edited
+        )
+
+    def _holds(self, holder: pygit2.Commit, commit: pygit2.Commit) -> bool:
+        merged = merge_change(self._repo, commit, holder.tree)
+        return merged.conflicts is None and not len(merged.diff_to_tree(holder.tree))
+
+    @cached_property
+    def _changes(self) -> set[tuple[str, int | None]]:
+        """The tasks that messages name, with the numbers of their changes; None stands for all of them."""
+        changes: set[tuple[str, int | None]] = set()
+        for text in map(trailers.text_of, self._commits):
+            tasks = _TASK.findall(text)
+            numbers = [int(number) for number in _CHANGE.findall(text)]
+            if len(numbers) == len(tasks):
+                changes.update(zip(tasks, numbers, strict=True))
+            else:
+                changes.update((task, None) for task in tasks)
+        return changes
+
+    @cached_property
+    def _by_authorship(self) -> dict[tuple[bytes, int, bytes], list[pygit2.Commit]]:
+        commits: dict[tuple[bytes, int, bytes], list[pygit2.Commit]] = {}
+        for commit, _ in self._edits:
+            commits.setdefault(_authorship(commit), []).append(commit)
+        return commits
+
+    @cached_property
+    def _edits(self) -> list[tuple[pygit2.Commit, set[str]]]:
+        return [(commit, changed_paths(commit)) for commit in self._commits if len(commit.parent_ids) == 1]
+
+
+def _authorship(commit: pygit2.Commit) -> tuple[bytes, int, bytes]:
+    """Return what a rebase and an amendment keep of a commit: its author, its date and its subject."""
+    return commit.author.raw_email, commit.author.time, commit.raw_message.partition(b"\n")[0]

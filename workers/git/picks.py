@@ -1,0 +1,69 @@
+"""Moves the changes of commits onto other commits, as `git cherry-pick` does. No ref changes."""
+
+from collections.abc import Sequence
+
+import pygit2
+from pygit2.enums import MergeFavor
+
+from codeconvoy.workers.git.incoming import contains, walk
+from codeconvoy.workers.git.trailers import COMMITTER
+
+
+def merge_change(repo: pygit2.Repository, commit: pygit2.Commit, tree: pygit2.Tree) -> pygit2.Index:
+    """Return the files of a tree with the changes of one commit, and any conflicts."""
+    return repo.merge_trees(commit.parents[0].tree, tree, commit.tree)
+
+
+def pick(repo: pygit2.Repository, commits: Sequence[pygit2.Commit], onto: str) -> str | None:
+    """Return a child of `onto` with the changes of these commits; None if they conflict."""
+    tree = repo[onto].peel(pygit2.Tree)
+    for commit in commits:
+        merged = merge_change(repo, commit, tree)
+        if merged.conflicts is not None:
+            return None
+        tree = repo[merged.write_tree(repo)].peel(pygit2.Tree)
+    return scratch_commit(repo, tree.id, [onto])
+
+
+def base_without(repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]) -> str:
+    """Return the merge base with which `head` gets all of `result` except some of its commits.
+
+    That base has the changes of those commits already, so they are no difference between it and `result`.
+    """
+    unwanted = {commit.id for commit in left_out}
+    wanted: set[pygit2.Oid] = set()  # the other commits, and their descendants
+    tips: dict[pygit2.Oid, None] = {}
+    between: list[pygit2.Commit] = []
+    for commit in reversed(list(walk(repo, result, [head]))):
+        is_single = len(commit.parent_ids) == 1
+        if wanted.isdisjoint(commit.parent_ids) and (commit.id in unwanted or not is_single):
+            for parent in commit.parent_ids:
+                tips.pop(parent, None)
+            tips[commit.id] = None
+            continue
+        wanted.add(commit.id)
+        if commit.id in unwanted:
+            between.append(commit)
+    fork = repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=result))
+    base, *others = map(str, filter(None, (fork, *tips)))
+    for tip in others:
+        base = _join(repo, base, tip)
+    for commit in between:  # one that builds on a wanted commit is left to the merge
+        base = pick(repo, [commit], base) or base
+    return base
+
+
+def _join(repo: pygit2.Repository, first: str, second: str) -> str:
+    if contains(repo, second, first):
+        return second
+    merged = repo.merge_commits(pygit2.Oid(hex=first), pygit2.Oid(hex=second), favor=MergeFavor.OURS)
+    if merged.conflicts is not None:
+        return first
+    return scratch_commit(repo, merged.write_tree(repo), [first, second])
+
+
+def scratch_commit(repo: pygit2.Repository, tree: pygit2.Oid, parents: Sequence[str]) -> str:
+    """Return a commit that only serves as an input of merges and checks. Equal arguments give equal ids."""
+    time = max(repo[parent].peel(pygit2.Commit).commit_time for parent in parents)
+    author = pygit2.Signature(*COMMITTER, time, 0)
+    return str(repo.create_commit(None, author, author, "The result\n", tree, list(parents)))

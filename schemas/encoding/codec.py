@@ -13,7 +13,7 @@ import json
 import struct
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from functools import cache, lru_cache
+from functools import cache, cached_property, lru_cache
 from importlib import resources
 from importlib.resources.abc import Traversable
 from io import BytesIO
@@ -127,6 +127,29 @@ def _folders(folder: Traversable) -> list[Traversable]:
     return sorted((entry for entry in folder.iterdir() if entry.is_dir()), key=lambda entry: entry.name)
 
 
+class _KnownSchemas:
+    """Finds a schema by its fingerprint.
+
+    Most commands meet only current records, so the released schemas are fingerprinted at the first other one.
+    """
+
+    def __init__(self, schemas: SchemaSet) -> None:
+        self._schemas = schemas
+        self._current = {
+            _fingerprint(text): _WriterSchema(kind, text) for kind, text in schemas.current.items()
+        }
+
+    def get(self, mark: bytes) -> _WriterSchema | None:
+        return self._current.get(mark) or self._released.get(mark)
+
+    @cached_property
+    def _released(self) -> dict[bytes, _WriterSchema]:
+        return {
+            _fingerprint(text): _WriterSchema(kind, text, self._schemas.current[kind])
+            for kind, text in self._schemas.released
+        }
+
+
 @dataclass(frozen=True, slots=True)
 class Codec:
     """Encodes and decodes every record. Call `Codec.create` once in each process."""
@@ -134,8 +157,7 @@ class Codec:
     _current: Mapping[type[Record], _WriterSchema]
     _markers: Mapping[type[Record], bytes]
     """The single-object header of each kind: marker and fingerprint."""
-    _writers: Mapping[bytes, _WriterSchema]
-    """All known schemas, by fingerprint."""
+    _writers: _KnownSchemas
     _registry: Registry | None = None
     _ids: Mapping[tuple[type[Record], str], int] = field(default_factory=dict)
     """The registry's ids of the current schemas, by kind and (for tasks) role."""
@@ -163,16 +185,10 @@ class Codec:
         """
         texts = schemas or SchemaSet.of_package()
         current = {kind: _WriterSchema(kind, text) for kind, text in texts.current.items()}
-        writers = {
-            _fingerprint(text): _WriterSchema(kind, text, texts.current[kind])
-            for kind, text in texts.released
-        }
-        fingerprints = {kind: _fingerprint(text) for kind, text in texts.current.items()}
-        writers |= {fingerprints[kind]: writer for kind, writer in current.items()}
         ids = {} if registry is None else _register(registry, topics or Topics(), roles, texts.current)
         by_id = {id_: current[kind] for (kind, _), id_ in ids.items()}
-        headers = {kind: _SINGLE_OBJECT + mark for kind, mark in fingerprints.items()}
-        return cls(current, headers, writers, registry, ids, by_id)
+        headers = {kind: _SINGLE_OBJECT + _fingerprint(text) for kind, text in texts.current.items()}
+        return cls(current, headers, _KnownSchemas(texts), registry, ids, by_id)
 
     def encode(self, record: Record) -> bytes:
         """Return the record's bytes, with their header.

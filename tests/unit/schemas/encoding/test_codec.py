@@ -220,6 +220,14 @@ def test_records_of_an_older_schema_stay_readable() -> None:
     assert _flaw(written) is Flaw.UNKNOWN_SCHEMA
 
 
+def test_released_schemas_are_parsed_only_for_an_unknown_fingerprint() -> None:
+    codec = Codec.create(schemas=SchemaSet(SchemaSet.of_package().current, [(Event, "not a schema")]))
+    written = codec.encode(EVENT)
+    assert codec.decode(written, Event) == EVENT
+    with pytest.raises(json.JSONDecodeError):
+        codec.decode(written[:2] + bytes(8) + written[10:], Event)
+
+
 def test_confluent_framing_with_a_registry() -> None:
     registry = ConfluentRegistry.connect("mock://")
     topics = Topics("p")

@@ -1,4 +1,4 @@
-"""What is different for a user without any privilege, if it is root who runs the tests."""
+"""What is different for a user without any privilege. If root runs the tests, they become such a user."""
 
 import asyncio
 import os
@@ -14,13 +14,27 @@ from tests.support.runner.ordinary_user import UID
 from tests.support.samples.git_repos import repository
 from tests.support.worlds.sandboxed import run_sandboxed
 
-ORDINARY = (sys.executable, "-m", "tests.support.runner.ordinary_user")
+IS_ROOT = os.geteuid() == 0
+ORDINARY = (sys.executable, "-m", "tests.support.runner.ordinary_user") if IS_ROOT else ()
+"""The prefix of a command that runs without privileges."""
+
+
+def assert_pass(prefix, names, *options):
+    """Run the tests of some files of this folder behind a prefix. pytest fails if it selects none."""
+    files = [str(Path(__file__).with_name(name)) for name in names]
+    argv = [*prefix, sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *options, *files]
+    done = subprocess.run(argv, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_ordinary_user_has_no_privileges():
+    status = subprocess.check_output([*ORDINARY, "cat", "/proc/self/status"], text=True)
+    assert "\nUid:\t0\t" not in status
+    assert "\nCapEff:\t0000000000000000\n" in status
 
 
 @pytest.mark.extended
-def test_the_sandbox_holds_for_an_ordinary_user_too(tmp_path: Path) -> None:
-    if os.geteuid() != 0:
-        return  # every other test of the suite shows it
+def test_the_sandbox_holds_for_an_ordinary_user_too():
     names = (
         "test_attacks.py",
         "test_agents.py",
@@ -28,28 +42,13 @@ def test_the_sandbox_holds_for_an_ordinary_user_too(tmp_path: Path) -> None:
         "test_preparation.py",
         "test_toolchains.py",
     )
-    suites = [str(Path(__file__).with_name(name)) for name in names]
-    again = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *suites]
-    done = subprocess.run(
-        [*ORDINARY, *again],
-        capture_output=True,
-        text=True,
-        cwd=Path.cwd(),
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert " passed" in done.stdout
+    assert_pass(ORDINARY, names)
 
 
 @pytest.mark.postgres
-def test_services_run_for_an_ordinary_user_too() -> None:
+def test_services_run_for_an_ordinary_user_too():
     """Such a user has no cgroup, so the sandbox refuses most shared memory and watches the limits itself."""
-    if os.geteuid() != 0:
-        return  # test_services.py shows it
-    suite = str(Path(__file__).with_name("test_services.py"))
-    again = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-k", "postgres or memory or writes"]
-    done = subprocess.run([*ORDINARY, *again, suite], capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert " passed" in done.stdout
+    assert_pass(ORDINARY, ["test_services.py"], "-k", "postgres or memory or writes")
 
 
 def test_the_git_configuration_may_be_unreadable() -> None:
@@ -62,21 +61,17 @@ def test_the_git_configuration_may_be_unreadable() -> None:
         job = directory / "job.yaml"
         job.write_text(f"repository: {repo}\nfiles: ['*.py']\ngoal: Annotate it\n")
         argv = ["env", f"HOME={directory}/home", sys.executable, "-m", "codeconvoy.orchestrator", "submit"]
-        if os.geteuid() == 0:
+        if IS_ROOT:
             subprocess.run(["chown", "-R", str(UID), str(repo)], check=True)
-            argv = [*ORDINARY, *argv]
-        done = subprocess.run([*argv, str(job), "--dry-run"], capture_output=True, text=True)
+        done = subprocess.run([*ORDINARY, *argv, str(job), "--dry-run"], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert "a.py" in done.stdout
 
 
 @pytest.mark.extended
-def test_a_root_worker_needs_no_capabilities() -> None:
-    without = ["setpriv", "--bounding-set=-all,+setfcap"] if os.geteuid() == 0 else []
-    suites = [str(Path(__file__).with_name(name)) for name in ("test_preparation.py", "test_toolchains.py")]
-    again = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-k", "its_own or hosts_proc", *suites]
-    done = subprocess.run([*without, *again], capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+def test_a_worker_needs_no_capabilities():
+    without = ["setpriv", "--bounding-set=-all,+setfcap"] if IS_ROOT else []
+    assert_pass(without, ["test_preparation.py", "test_toolchains.py"], "-k", "its_own or hosts_proc")
 
 
 def test_an_unsandboxed_worker_runs_commands_where_keyctl_is_refused() -> None:

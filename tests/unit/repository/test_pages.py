@@ -96,6 +96,8 @@ def test_jobs_are_accepted(block: Block, roles: Mapping[str, Role]) -> None:
     document = yaml.safe_load(block.text)
     if block.file in ("", "job.yaml"):
         check(as_spec({**({} if "repository" in document else JOB), **document, "repository": "/tmp"}), roles)
+    else:
+        assert isinstance(document, dict)
 
 
 @pytest.mark.parametrize("block", blocks("toml"), ids=str)

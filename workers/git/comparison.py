@@ -13,7 +13,7 @@ import pygit2
 
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import walk
-from codeconvoy.workers.git.merged import conflicts_of, is_merged
+from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.picks import base_without, merge_change
 from codeconvoy.workers.git.trees import changed_paths
@@ -122,8 +122,7 @@ def _conflicts(
     if not left_out:
         return tuple(conflicts_of(repo.merge_commits(pygit2.Oid(hex=head), pygit2.Oid(hex=result))))
     base = base_without(repo, result, head, left_out)
-    trees = (repo[commit].peel(pygit2.Tree) for commit in (base, head, result))
-    return tuple(conflicts_of(repo.merge_trees(*trees)))
+    return tuple(conflicts_of(merge_on(repo, base, head, result)))
 
 
 def _find_conflicting(

@@ -47,10 +47,16 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[
     return False
 
 
+def merge_on(repo: pygit2.Repository, base: str, head: str, commit: str) -> pygit2.Index:
+    """Return the files of a merge of two commits with this merge base, and any conflicts."""
+    ancestor, ours, theirs = (repo[commit_id].peel(pygit2.Tree) for commit_id in (base, head, commit))
+    return repo.merge_trees(ancestor, ours, theirs)
+
+
 def touched_paths(repo: pygit2.Repository, base: str, head: str, commit: str) -> set[str]:
     """Return the paths of `head` that git changes, or finds in conflict, when it merges `commit`."""
-    ancestor, ours, theirs = (repo[commit_id].peel(pygit2.Tree) for commit_id in (base, head, commit))
-    merged = repo.merge_trees(ancestor, ours, theirs)
+    merged = merge_on(repo, base, head, commit)
+    ours = repo[head].peel(pygit2.Tree)
     touched = {os.fsdecode(delta.new_file.raw_path) for delta in merged.diff_to_tree(ours).deltas}
     return touched.union(conflicts_of(merged))
 

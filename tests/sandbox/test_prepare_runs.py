@@ -73,14 +73,13 @@ def test_declared_inputs_replace_the_default_and_count_from_the_directory(projec
         assert reasons(project, "npm ci", {path: b"x"}, **options), path
 
 
-def test_a_fresh_run_always_runs_and_replaces_the_earlier_result(project):
+def test_a_fresh_run_always_runs_and_leaves_the_shared_result(project):
     first = project.check("cat node_modules/made", "npm ci")
     assert reasons(project, "npm ci", fresh=True)
-    second = project.check("cat node_modules/made", "npm ci")
     for batch in (b"1", b"2", b"3"):
         assert reasons(project, "npm ci", {"web/a.js": batch}, fresh=True)
-    assert project.check("cat node_modules/made", "npm ci") == second != first
-    assert len(os.listdir(project.root / "prepared")) == 2
+    assert project.check("cat node_modules/made", "npm ci") == first
+    assert len(os.listdir(project.root / "prepared")) == 3
 
 
 def test_a_result_made_on_edits_reaches_only_trees_with_these_edits(project):

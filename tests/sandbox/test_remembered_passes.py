@@ -129,7 +129,7 @@ def test_every_named_command_runs_on_other_files(project: Project) -> None:
 
 
 def test_only_the_jobs_own_run_without_caches_replaces_a_fresh_one(project: Project) -> None:
-    assert check(project, "true", job="first", prepare="true").is_fresh
+    assert check(project, "true", job="first", fresh=True, prepare="true").is_fresh
     assert check(project, "true", job="first", fresh=True, prepare="true").is_remembered
     assert not check(project, "true", reuse=Reuse.NONE, job="second", prepare="true").is_fresh
     for job in ("second", "third"):

@@ -98,6 +98,25 @@ class BuildTool:
     """A file of the home with a time in nanoseconds. The tool ignores older test results."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ToolchainBuild:
+    """What a toolchain builds of itself. No file of a project has a part in it, so every run may reuse it."""
+
+    title: str
+    tool: str
+    """The name of the `BuildTool` whose cache holds the same files."""
+    manifest: str
+    """The name of the file that marks a folder as one that uses the toolchain."""
+    list_parts: str
+    """A command that prints the names of the parts that such a folder needs."""
+    options: tuple[str, ...]
+    """The options of a check that need another build."""
+    script: str
+    """Builds in an empty folder. It gets those options as one argument, and then the parts."""
+    home_folder: str
+    """The entry of the home that holds the result."""
+
+
 class VersionManager(NamedTuple):
     """A program that keeps toolchains outside of the PATH."""
 
@@ -131,6 +150,7 @@ class Ecosystem:
     built_markers: Mapping[str, str] = field(default_factory=dict)
     """For a folder of `downloads` with exceptions, the file that marks a subfolder as built."""
     build_tools: tuple[BuildTool, ...] = ()
+    toolchain_builds: tuple[ToolchainBuild, ...] = ()
 
     # Registries and mirrors
     registries: tuple[str, ...] = ()

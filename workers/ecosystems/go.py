@@ -7,6 +7,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     Evasions,
     Purpose,
     SettingsFile,
+    ToolchainBuild,
 )
 from codeconvoy.workers.ecosystems.project import (
     REPORT_FILE,
@@ -23,6 +24,26 @@ _GO_OPTIONS = (
     *("GO111MODULE", "CGO_ENABLED", "CGO_CFLAGS", "CGO_LDFLAGS"),
 )
 _CACHE = ".cache/go-build"
+_BUILD_STANDARD_LIBRARY = r"""
+options=$1; shift
+go list std | grep -Ev '(^|/)(internal|vendor)(/|$)' >public
+echo 'module empty.invalid/m' >go.mod
+{
+  echo 'package m'
+  printf '%s\n' "$@" | grep -Fxf public | sed 's/.*/import _ "&"/'
+} >m_test.go
+go test $options .
+"""
+"""Tests an empty package that imports the parts. That also keeps what `go vet` finds out about them."""
+_STANDARD_LIBRARY = ToolchainBuild(
+    title="Go's standard library",
+    tool="Go",
+    manifest="go.mod",
+    list_parts="go list -e -deps -test -f '{{if .Standard}}{{.ImportPath}}{{end}}' ./...",
+    options=("-race", "-trimpath"),
+    script=_BUILD_STANDARD_LIBRARY,
+    home_folder=".cache",
+)
 
 
 def _detect(files: ProjectFiles) -> ProjectKind | None:
@@ -61,6 +82,7 @@ GO = Ecosystem(
         # Go does not know which files and services a test's subprocesses use, so its test results expire.
         BuildTool("Go", iter, survives_kill=True, home_folder=_CACHE, expiry_file=f"{_CACHE}/testexpire.txt"),
     ),
+    toolchain_builds=(_STANDARD_LIBRARY,),
     registries=("proxy.golang.org", "sum.golang.org"),
     settings_readers={"go/env": _read_go},
     user_settings=(".config/go/env",),

@@ -4,8 +4,10 @@ import contextlib
 import logging
 import os
 from collections.abc import Iterable
+from functools import partial
 
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.workers.isolation.prepared.fresh_clone import FreshClone
 from codeconvoy.workers.isolation.prepared.prepared import Prepared
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.opened_files import OpenedFiles
@@ -95,9 +97,15 @@ async def mount_snapshot(
     return None
 
 
-async def fill_sandbox(tree: SnapshotTree, prepared: Prepared | None, sandbox: Sandbox) -> None:
+async def fill_sandbox(
+    tree: SnapshotTree, prepared: Prepared | None, sandbox: Sandbox, clone: FreshClone | None = None
+) -> None:
     """Give an empty sandbox a checkout of a snapshot, exactly as `prepare` has left it."""
-    overlay = await mount_snapshot(sandbox, tree, prepared)
-    await sandbox.in_thread(tree.write, sandbox.checkout, overlay.layer if overlay else None)
+    if clone is None:
+        overlay = await mount_snapshot(sandbox, tree, prepared)
+        await sandbox.in_thread(tree.write, sandbox.checkout, overlay.layer if overlay else None)
+    else:  # the files of a shared layer have old dates
+        sandbox.checkout_path = clone.path
+        await sandbox.in_thread(partial(tree.write, cloned_ns=clone.made_ns), sandbox.checkout)
     if prepared is not None:
         await prepared.restore(sandbox)

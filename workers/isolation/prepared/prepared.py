@@ -14,6 +14,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.isolation.prepared.download_caches import keep_only_downloads
+from codeconvoy.workers.isolation.prepared.fresh_clone import FreshClone
 from codeconvoy.workers.isolation.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.isolation.sandbox.launcher.places import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.limits import Limits
@@ -68,6 +69,10 @@ class Manifest(msgspec.Struct, frozen=True):
     """The `versions` of the files that had not landed. Only a tree that has them may use the result."""
     seconds: float = 0.0
     """The time that the command has taken."""
+    clone: FreshClone | None = None
+    """Set for a run from scratch. Installed files name its path, so other runs get only its downloads."""
+    made_ns: int = 0
+    """When a toolchain has built this of itself."""
 
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)
@@ -90,6 +95,10 @@ class Prepared:
         first, size = parts[0], sum(part.manifest.size for part in parts)
         manifest = msgspec.structs.replace(first.manifest, size=size)
         return Prepared(first.directory, manifest, parts, outdated, built_ns)
+
+    def with_part(self, part: "Prepared") -> "Prepared":
+        """Return these files together with further ones, which replace none of them."""
+        return Prepared.joined((*(self.parts or (self,)), part), self.outdated, self.built_ns)
 
     @property
     def _directories(self) -> list[Path]:

@@ -12,13 +12,14 @@ from codeconvoy.workers.isolation.toolchains.programs import SYSTEM, matching
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE
 
+CHECKOUT_PATH = "/checkout"
+"""The path of the checkout in all sandboxes but those of a run from scratch."""
 _INSIDE = {
     places.SHARED_MEMORY: "/dev/shm",
     places.TEMPORARY: "/tmp",
     places.HOME: "/home/agent",
-    places.CHECKOUT: "/checkout",
 }
-"""The paths of the writable directories inside a sandbox."""
+"""The paths of the other writable directories inside a sandbox."""
 ACCOUNTS: Mapping[str, str] = {
     "passwd": f"agent:x:{places.NOBODY}:{places.NOBODY}:agent:/home/agent:/bin/sh\n",
     "group": f"agent:x:{places.NOBODY}:\n",
@@ -83,8 +84,9 @@ def bubblewrap_arguments(
     start: str = "",
     variables: Mapping[str, str] | None = None,
     etc: Sequence[str] = (),
+    checkout: str = CHECKOUT_PATH,
 ) -> list[str]:
-    """bubblewrap's arguments, up to the command. All but the directories of `_INSIDE` is read-only.
+    """bubblewrap's arguments, up to the command. All but the checkout and `_INSIDE` is read-only.
 
     Args:
         program: the path of bubblewrap.
@@ -93,6 +95,7 @@ def bubblewrap_arguments(
         start: the folder of the checkout that the command starts in.
         variables: set for the command alone. In bubblewrap's own environment, LD_PRELOAD would run outside.
         etc: the files and folders of the library that are also shown in /etc.
+        checkout: the path at which the command sees the checkout.
     """
     nobody = str(places.NOBODY)
     # The network is the sandbox's own already.
@@ -110,15 +113,16 @@ def bubblewrap_arguments(
     for name in etc:
         argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
     argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]
-    for directory in (places.TEMPORARY, places.HOME, places.CHECKOUT):
+    for directory in (places.TEMPORARY, places.HOME):
         argv += ["--bind", f"{STAGE}/{directory}", _INSIDE[directory]]
-    argv += _host_arguments(view)  # after /tmp, where its paths may be
+    argv += ["--bind", f"{STAGE}/{places.CHECKOUT}", checkout]
+    argv += _host_arguments(view, checkout)  # after /tmp, where its paths may be
     for name, value in (variables or {}).items():
         argv += ["--setenv", name, value]
-    return [*argv, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
+    return [*argv, "--remount-ro", "/", "--chdir", str(Path(checkout, start)), "--"]
 
 
-def _host_arguments(view: HostView) -> Iterator[str]:
+def _host_arguments(view: HostView, checkout: str) -> Iterator[str]:
     if view.project:
         yield from ("--tmpfs", view.project)
     for number, name in enumerate(view.read_only):
@@ -130,7 +134,7 @@ def _host_arguments(view: HostView) -> Iterator[str]:
         else:
             yield from ("--ro-bind", empty, name)
     for name in view.links:
-        yield from ("--symlink", f"{_INSIDE[places.CHECKOUT]}/{name}", f"{view.project}/{name}")
+        yield from ("--symlink", f"{checkout}/{name}", f"{view.project}/{name}")
     if view.project:
         yield from ("--remount-ro", view.project)
 

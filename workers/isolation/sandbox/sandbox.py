@@ -28,6 +28,7 @@ from codeconvoy.schemas.errors import NoSandbox, Unavailable, Unlimited
 from codeconvoy.workers.isolation.sandbox import cgroups, seccomp
 from codeconvoy.workers.isolation.sandbox.bubblewrap import (
     ACCOUNTS,
+    CHECKOUT_PATH,
     EMPTY,
     bubblewrap_arguments,
     environment_of,
@@ -150,6 +151,8 @@ class Sandbox:
         self._renames, self._callbacks = False, contextlib.ExitStack()
         self.variables: Mapping[str, str] = {}
         """A job's variables for all programs. They are set inside, so they have no effect on the launcher."""
+        self.checkout_path = CHECKOUT_PATH
+        """The path at which the programs of an isolated sandbox see the checkout."""
         self._session: Session | None = None
         self._beside: list[Session] = []
         self._threads: list[asyncio.Future[Any]] = []
@@ -189,6 +192,10 @@ class Sandbox:
     def is_isolated(self) -> bool:
         """False if programs run without a sandbox, since the worker was started to allow that."""
         return self._program is not None
+
+    def with_usual_paths(self, output: bytes) -> bytes:
+        """Return a program's output as if the checkout had its usual path, so that runs can be compared."""
+        return output.replace(self.checkout_path.encode(), CHECKOUT_PATH.encode())
 
     def add_to_library(self, name: str, content: bytes, mode: int = 0o644) -> str:
         """Write a file that programs may only read. Returns its path as they see it."""
@@ -294,7 +301,7 @@ class Sandbox:
         view = await self.in_thread(view_of, self.toolchains, command.read_only, self.checkout)
         with _readable(rules) as descriptor:
             bubblewrap = bubblewrap_arguments(
-                self._program, view, descriptor, command.directory, variables, self._etc
+                self._program, view, descriptor, command.directory, variables, self._etc, self.checkout_path
             )
             wrapped = replace(
                 command, argv=[*bubblewrap, *command.argv], read_only=view.read_only, directory=""

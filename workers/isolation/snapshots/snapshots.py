@@ -139,15 +139,16 @@ class SnapshotTree:
                 return f"it would replace {other!a}, which can't be checked out"
         return "" if is_normal(path) else "its name is reserved by git, or is not portable"
 
-    def write(self, path: Path, layer: Layer | None = None, *, is_aged: bool = True) -> WrittenTree:
+    def write(self, path: Path, layer: Layer | None = None, *, cloned_ns: int = 0) -> WrittenTree:
         """Write the files and a `.git` to a directory that is empty, or shows nothing but a layer.
 
-        With `is_aged`, the unchanged files of the base commit look older than anything built from them.
+        The unchanged files of the base commit look older than anything built from them. With `cloned_ns`,
+        all files have that time instead.
         """
-        recent = self.committed.changes if is_aged else self.files
+        recent = self.files if cloned_ns else self.committed.changes
         with Directory(path) as directory:
             if layer is None:
-                known = written = write_files(directory, self.on_disk, self.contents, recent)
+                known = written = write_files(directory, self.on_disk, self.contents, recent, cloned_ns)
                 template = GitIndex(self.committed, written)
                 index = template.content
             else:

@@ -16,6 +16,8 @@ from codeconvoy.schemas.errors import AgentError, NoSandbox, ServiceFailed
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.isolation.prepared.build_caches import WarmStart
+from codeconvoy.workers.isolation.prepared.fresh_clone import FreshClone
 from codeconvoy.workers.isolation.prepared.inputs import digest
 from codeconvoy.workers.isolation.prepared.prepared import Prepared
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
@@ -30,6 +32,7 @@ from codeconvoy.workers.tasks.checks.commands.preparation import Preparations, o
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.tasks.checks.commands.reported_tests import run_tests
 from codeconvoy.workers.tasks.checks.commands.running import RunningCommands
+from codeconvoy.workers.tasks.checks.commands.toolchain_builds import TOOLCHAIN_BUILDS
 
 _SIGNALLED = 128
 _PATHS_SHOWN = 3
@@ -178,7 +181,9 @@ class SnapshotCommands:
                 return passed
         prepared = await part.prepare.get(self, tree)
         async with self._on_core(part.name or command):
-            outcome = await self._run(command, tree, prepared, seconds, needs_junit=not part.name)
+            outcome = await self._run(
+                command, tree, prepared, seconds, needs_junit=not part.name, is_check=True
+            )
         return await asyncio.to_thread(passes.record, outcome, _name_of(prepared))
 
     @asynccontextmanager
@@ -204,6 +209,7 @@ class SnapshotCommands:
         arguments: Sequence[str] = (),
         *,
         needs_junit: bool = True,
+        is_check: bool = False,
     ) -> CommandOutcome:
         setup, report, warm = self.setup, self.setup.check_report, None
         if not self.is_fresh:
@@ -211,7 +217,11 @@ class SnapshotCommands:
                 setup.prepare, tree, prepared, directory=setup.directory
             )
             warm.describe(self.log)
-        async with self.open(tree, seconds, warm.files if warm else prepared) as project:
+        # A check of edits that has nothing to reuse runs as in a fresh clone, so that its pass counts as one.
+        is_fresh = warm is None or (is_check and warm.files is None and bool(tree.edited))
+        clone = _clone_of(prepared) if is_fresh else None
+        files = await self._with_toolchain_builds(command, tree, prepared, warm)
+        async with self.open(tree, seconds, files, clone=clone) as project:
             outcome = await run_tests(
                 project,
                 _with_arguments(command, arguments) if arguments else command,
@@ -226,12 +236,31 @@ class SnapshotCommands:
             if warm is not None and not (stdio or arguments):
                 await warm.keep(command, project.sandbox, outcome.timed_out or outcome.exit_code > _SIGNALLED)
         has_prepared = prepared is not None and not prepared.is_reused
-        is_fresh = (prepared is None or has_prepared) and not (warm and warm.found)
         return replace(outcome, is_fresh=is_fresh, has_prepared=has_prepared)
+
+    async def _with_toolchain_builds(
+        self, command: str, tree: SnapshotTree, prepared: Prepared | None, warm: WarmStart | None
+    ) -> Prepared | None:
+        """Return all that a command's sandbox gets. A build cache holds the toolchain's own build already."""
+        files = warm.files if warm else prepared
+        cached = {tool.name for tool in warm.found} if warm else set()
+        for build in (build for build in TOOLCHAIN_BUILDS if build.tool not in cached):
+            machine = await asyncio.to_thread(self.preparations.key, "", tree, "")
+            built = await self.preparations.toolchain_builds.get(
+                build, machine, command, tree, prepared, self.log
+            )
+            if built is not None:
+                files = files.with_part(built) if files else built
+        return files
 
     @asynccontextmanager
     async def open(
-        self, tree: SnapshotTree, seconds: float, prepared: Prepared | None, tools: Prepared | None = None
+        self,
+        tree: SnapshotTree,
+        seconds: float,
+        prepared: Prepared | None,
+        tools: Prepared | None = None,
+        clone: FreshClone | None = None,
     ) -> AsyncIterator[ProjectSandbox]:
         """Open a sandbox with a snapshot as `prepare` has left it, further `tools`, and the services.
 
@@ -240,11 +269,15 @@ class SnapshotCommands:
         """
         policy, limits = self.preparations.policy, _limits_on(tree, seconds)
         async with sandbox_for(tree, policy, limits, self.log, prepared, tools) as project:
-            await fill_sandbox(tree, prepared, project.sandbox)
+            await fill_sandbox(tree, prepared, project.sandbox, clone)
             if tools is not None:
                 await tools.install(project.sandbox)
             await project.start_services(self.setup.services, self.setup.directory)
             yield project
+
+
+def _clone_of(prepared: Prepared | None) -> FreshClone | None:
+    return prepared.manifest.clone if prepared else FreshClone.new()
 
 
 def _name_of(prepared: Prepared | None) -> str:

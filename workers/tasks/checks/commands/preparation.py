@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import time
 import weakref
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -14,6 +15,7 @@ from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.ecosystems.failures import NO_VERSIONS, transient_failure
 from codeconvoy.workers.isolation.prepared.build_caches import WarmStart
 from codeconvoy.workers.isolation.prepared.cache import PreparedCache
+from codeconvoy.workers.isolation.prepared.fresh_clone import FreshClone
 from codeconvoy.workers.isolation.prepared.inputs import digest, name_differences, select_inputs, versions
 from codeconvoy.workers.isolation.prepared.prepared import (
     INPUTS,
@@ -33,6 +35,7 @@ from codeconvoy.workers.tasks.checks.commands.causes import find_cause, shorten
 from codeconvoy.workers.tasks.checks.commands.cores import Cores
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
+from codeconvoy.workers.tasks.checks.commands.toolchain_builds import ToolchainBuilds
 
 RETRY_SECONDS = (2.0, 8.0)
 """The pause before each further attempt after a failed download."""
@@ -122,6 +125,7 @@ class Preparations:
         self._cache = PreparedCache(cache / "prepared", megabytes * _MEGABYTE)
         self.passes = cache / "passes"
         """The directory of `CommandPasses`."""
+        self.toolchain_builds = ToolchainBuilds(self._cache, policy)
         self.cores = Cores(cache / "cores")
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
@@ -143,7 +147,7 @@ class Preparations:
             directory: the folder that the command starts in.
             log: receives the whole output.
             inputs: the job's `prepare_inputs`.
-            fresh: run the command even if there is a result.
+            fresh: run the command in a new `FreshClone`, even if there is a result.
 
         Raises:
             DownloadFailed: the command has failed because of the network, and retries have not helped.
@@ -194,11 +198,14 @@ class Preparations:
 
     def _find(self, run: _Run) -> Prepared | None:
         inputs = digest(run.inputs)
-        return self._cache.find(run.key, lambda result: result.inputs == inputs and run.may_use(result))
+        return self._cache.find(
+            run.key, lambda result: result.clone is None and result.inputs == inputs and run.may_use(result)
+        )
 
     def _explain(self, run: _Run) -> str:
         """Return why no result can be reused."""
-        latest = self._cache.find(run.key, run.may_use) or self._cache.find(run.key, lambda result: True)
+        latest = self._cache.find(run.key, lambda result: result.clone is None and run.may_use(result))
+        latest = latest or self._cache.find(run.key, lambda result: result.clone is None)
         if latest is None:
             return _FIRST_RUN
         paths = name_differences(json.loads((latest.directory / INPUTS).read_text()), run.inputs)
@@ -223,14 +230,16 @@ class Preparations:
         limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
         async with sandbox_for(tree, self.policy, limits, run.log) as project:
             sandbox = project.sandbox
-            await sandbox.in_thread(partial(tree.write, is_aged=False), sandbox.checkout)
+            clone = FreshClone.new() if run.is_fresh else FreshClone(sandbox.checkout_path, time.time_ns())
+            sandbox.checkout_path = clone.path
+            await sandbox.in_thread(partial(tree.write, cloned_ns=clone.made_ns), sandbox.checkout)
             if older is not None:
                 await older.install_downloads(sandbox)
             finder = await sandbox.in_thread(WriteFinder, sandbox.checkout, tree)
             seconds = await self._execute(run, project, is_last)
             await sandbox.in_thread(sandbox.remove_shared_files)
             try:
-                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older, seconds)
+                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older, seconds, clone)
             except OSError as error:
                 raise AgentError(
                     f"the result of {run.command!r} can't be stored: {error.strerror}"
@@ -259,7 +268,13 @@ class Preparations:
         raise DownloadFailed(failure.reason, transient) if transient else failure
 
     def _store(
-        self, run: _Run, root: Path, finder: WriteFinder, older: Prepared | None, seconds: float
+        self,
+        run: _Run,
+        root: Path,
+        finder: WriteFinder,
+        older: Prepared | None,
+        seconds: float,
+        clone: FreshClone,
     ) -> Prepared:
         changed, written = finder.finish()
         paths = [
@@ -285,10 +300,18 @@ class Preparations:
             workspace=run.workspace,
             edits=versions(run.tree, run.tree.edited),
             seconds=seconds,
+            clone=clone if run.is_fresh else None,
         )
         return self._cache.add(run.key, manifest, write)
 
 
 def _is_replaced_by(new: Manifest, old: Manifest) -> bool:
     """Return whether a result is superseded. One that more trees may use than the new one is not."""
-    return (old.inputs, old.workspace, bool(old.edits)) == (new.inputs, new.workspace, bool(new.edits))
+    if (old.clone is None, old.workspace, bool(old.edits)) != (
+        new.clone is None,
+        new.workspace,
+        bool(new.edits),
+    ):
+        return False
+    # Of a run from scratch only the downloads are of use, whatever its inputs were.
+    return old.inputs == new.inputs or new.clone is not None

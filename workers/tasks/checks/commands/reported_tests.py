@@ -4,7 +4,7 @@ import fcntl
 import os
 import re
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import takewhile
@@ -47,7 +47,7 @@ class JunitFiles:
         self._checkout, self._glob = checkout, glob
         self._old = set(self._find())
 
-    def read(self) -> JunitReport:
+    def read(self, normalise: Callable[[bytes], bytes] = bytes) -> JunitReport:
         paths = sorted(path for path, _ in set(self._find()) - self._old)
         if not paths:
             return JunitReport(problem=f"it wrote no report {self._glob!r}", is_absent=True)
@@ -60,7 +60,7 @@ class JunitFiles:
                     limits = f"{MAX_FILE_BYTES >> 20} MiB a file, or {MAX_BYTES >> 20} MiB in all"
                     return JunitReport(problem=f"its reports exceed {limits}, at {path!a}")
                 try:
-                    reports.append(parse_report(content, path))
+                    reports.append(parse_report(normalise(content), path))
                 except InvalidReport as error:
                     return JunitReport(problem=f"its report {path!a} can't be read: {error}")
         return combine(reports)
@@ -111,7 +111,8 @@ async def run_tests(
     outcome = replace(outcome, tests_passed=counts.passed)
     if outcome.timed_out:
         return outcome
-    report = await sandbox.in_thread(files.read) if files else None
+    # The name of a test may hold the path of the checkout.
+    report = await sandbox.in_thread(files.read, sandbox.with_usual_paths) if files else None
     if report is not None and (needs_junit or not report.is_absent):
         outcome = replace(outcome, junit=report.accepting_retries() if outcome.has_passed else report)
     if outcome.has_passed and (reason := _contradiction(counts, outcome.junit, needs_tests)):
@@ -166,7 +167,6 @@ class _Report:
         set_owner(library / _REPORT, sandbox.home.stat())
         modules = filter(None, (sandbox.library, sandbox.toolchains.variables.get("PYTHONPATH")))
         self.environment = {
-            "PYTHONHASHSEED": "0",
             "PYTHONPATH": ":".join(modules),
             reporter.PIPE: f"{sandbox.library}/{_REPORT}",
         }

@@ -135,7 +135,7 @@ def test_files_and_environment_of_the_host_are_hidden(
     assert "hunter2" not in outcome.output
     assert "root:" not in outcome.output
     assert "API_KEY" not in outcome.output
-    assert "PYTHONHASHSEED" in outcome.output  # /proc was read
+    assert "PYTHONPATH" in outcome.output  # /proc was read
 
 
 def test_the_environment_is_clean_without_the_wall_too(

@@ -1,0 +1,84 @@
+"""A run from scratch gives the verdict that a real `git clone` in a new folder gives."""
+
+import asyncio
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
+from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.checks.whole_check import run_check
+from tests.support.samples.git_repos import git, repository
+from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.preparing import Project
+
+FILES = {"old.txt": b"old\n", "new.txt": b"new\n"}
+PREPARE = "pwd > installed"
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Project:
+    return Project(tmp_path, FILES)
+
+
+def run(project: Project, check: str, *, is_fresh: bool = True, **setup: str) -> CommandOutcome:
+    commands = SnapshotCommands(project.preparations, CheckSetup(check=check, **setup), is_fresh=is_fresh)
+    tree = project.tree().with_file("new.txt", b"edited\n")
+    return asyncio.run(run_check(commands, tree, WAIT_SECONDS, Reuse.NONE))
+
+
+@pytest.mark.parametrize("overlay_files", [0, 1])
+def test_a_run_from_scratch_answers_as_a_real_clone_does(project, tmp_path, overlay_files):
+    questions = [
+        '[ "$PWD" = /checkout ]',
+        '[ "$PWD" = "$(cat installed)" ]',
+        "find old.txt -mtime -1 | grep -q .",
+        "[ old.txt -nt installed ]",
+        """[ "$(python3 -c 'print(hash("a"))')" = "$(python3 -c 'print(hash("a"))')" ]""",
+        "git diff --quiet HEAD",
+    ]
+    script = "; ".join(f"{question}; echo $?" for question in questions)
+    git(tmp_path, "clone", str(repository(tmp_path / "origin", FILES)), "clone")
+    argv = ["env", "-u", "PYTHONHASHSEED", "sh", "-c", f"{PREPARE}; {script}"]
+    real = subprocess.run(argv, cwd=tmp_path / "clone", capture_output=True, text=True, check=True)
+    policy = replace(project.preparations.policy, overlay_files=overlay_files)
+    project.preparations = Preparations(project.root, policy)
+    assert run(project, script, prepare=PREPARE).output.split() == real.stdout.split()
+
+
+def test_each_run_from_scratch_has_a_path_of_its_own(project: Project) -> None:
+    assert run(project, "pwd").output != run(project, "pwd").output
+
+
+def test_an_install_for_one_clone_serves_no_other_sandbox(project: Project) -> None:
+    assert run(project, "true", prepare=PREPARE).is_fresh
+    warm = run(project, "cat installed", is_fresh=False, prepare=PREPARE)
+    assert warm.output == "/checkout"
+    assert not warm.is_fresh
+
+
+def test_a_check_of_edits_with_nothing_to_reuse_runs_as_in_a_clone(project: Project) -> None:
+    outcome = run(project, "pwd", is_fresh=False)
+    assert outcome.is_fresh
+    assert outcome.output != "/checkout"
+
+
+def test_a_test_that_is_named_after_a_path_keeps_its_name(project: Project) -> None:
+    report = """echo "<testsuite><testcase classname='a' name='reads[$PWD/x]'/></testsuite>" > junit.xml"""
+    outcome = run(project, report, check_report="junit.xml")
+    assert [*map(str, outcome.junit.passed)] == ["a::reads[/checkout/x]"]
+
+
+@pytest.mark.go
+@pytest.mark.extended
+def test_a_run_from_scratch_compiles_the_project_but_not_the_standard_library(tmp_path: Path) -> None:
+    source = b'package shop\n\nimport "strings"\n\nvar Name = strings.ToUpper("shop")\n'
+    project = Project(tmp_path, {"go.mod": b"module example.invalid/shop\n", "shop.go": source})
+    project.use()
+    for _ in range(2):
+        assert run(project, "go build -v ./...").output == "example.invalid/shop"

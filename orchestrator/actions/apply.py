@@ -1,39 +1,40 @@
-"""Brings the result of a job into the user's current branch, by a merge or as one commit."""
+"""Brings the result of a job into the user's current branch, by a merge or as one commit.
+
+The merge is worked out and checked first, so the branch changes only after that.
+"""
 
 import asyncio
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pygit2
 
-from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan, pick, plan_apply
-from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, checked_spec
+from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan, describe_commits, plan_apply
+from codeconvoy.orchestrator.actions.project.merging import Merge, MergeTarget
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
+from codeconvoy.orchestrator.views.lookup import related_jobs
 from codeconvoy.orchestrator.views.result_commit import result_commit
 from codeconvoy.orchestrator.views.titles import first_line, job_title
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, first_names, last_lines
-from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
+from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Local, Source, locate, ref_tip
 from codeconvoy.workers.runtime.projection.undoes import is_undo
-
-if TYPE_CHECKING:
-    from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
 MAX_LISTED = 100
 """The commits that the message of a squash lists."""
@@ -79,8 +80,29 @@ class ApplyTarget:
     plan: ApplyPlan
 
 
-CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
-"""Runs the check of a job on a commit of a repository."""
+@dataclass(frozen=True, slots=True)
+class ApplyOptions:
+    """How `apply` protects the user's branch."""
+
+    check: ApplyCheck | None = field(default_factory=ApplyCheck)
+    """None: the user has chosen to skip the check."""
+    leaves_conflicts: bool = True
+    """A merge with conflicts is left in the working tree, as a script expects. Otherwise it is refused."""
+
+
+_DEFAULTS = ApplyOptions()
+
+
+def read_tips(changes: JobChanges, cache: Path) -> tuple[str, str, str | None] | None:
+    """Return what `find_apply_target` depends on in git: the current branch, its tip, and the result's."""
+    if changes.workspace is None:
+        return None
+    try:
+        target = _open_target(changes.workspace.base, None, cache)
+        tip = branch_tip(open_base(changes.workspace.base, cache), changes.workspace.base.branch)
+    except (BadInput, Unavailable):
+        return None
+    return target.branch, target.head, tip
 
 
 def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
@@ -115,14 +137,14 @@ def preview_apply(changes: JobChanges, directory: Path | None, cache: Path) -> t
 
 
 def _plan(
-    changes: JobChanges, repo: pygit2.Repository, head: str, source: Source, *, squash: bool = False
+    changes: JobChanges, repo: pygit2.Repository, head: str, source: Source
 ) -> tuple[ApplyPlan, tuple[str, ...]]:
     """Return the plan, and sentences about what people have done to the result branch."""
     commit, notes = result_commit(changes, source)
     try:
         if repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
             raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
-        return plan_apply(changes, repo, head, commit, squash=squash), notes
+        return plan_apply(changes, repo, head, commit), notes
     except pygit2.NotFoundError as error:
         reason = "it lacks a part of its history, as a partial clone does"
         raise BadInput(
@@ -134,7 +156,8 @@ def _plan(
 class PendingApply:
     """A result and the working tree that gets it. Nothing has changed yet, so the user can still be asked.
 
-    The methods block. They raise `BadInput` if they would touch uncommitted work.
+    The methods block. They raise `BadInput` if they would touch uncommitted work, and `MergeRefused` if the
+    result does not fit the branch.
     """
 
     changes: JobChanges
@@ -153,54 +176,50 @@ class PendingApply:
         """Whether the job's own changes apply without those of other jobs."""
         return bool(self.plan.own) and pick(self.target.repo, self.plan.own, self.target.head) is not None
 
-    def apply(self) -> Applied:
+    def with_foreign(self) -> "PendingApply":
+        """Return the same with the commits on which the result builds. Only the user can choose that."""
+        target = self.target
+        plan = plan_apply(self.changes, target.repo, target.head, self.plan.commit, with_foreign=True)
+        return replace(self, plan=plan)
+
+    def apply(self, options: ApplyOptions = _DEFAULTS) -> Applied:
         """Bring all of the plan."""
-        plan, short = self.plan, self._short
+        plan = self.plan
         self.target.check_idle()
         if self.is_undone and not plan.undoes and plan.own:
-            raise BadInput("job", f"{short} was undone", "Nothing is left to apply")
+            raise BadInput("job", f"{self._short} was undone", "Nothing is left to apply")
         if plan.is_applied:
-            summary = f"Job {short} was applied to {self.branch} before"
+            summary = f"Job {self._short} was applied to {self.branch} before"
             return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
-        what = self._undoing if self._only_undoes else f"job {short}"
+        what = self._undoing if self._only_undoes else f"job {self._short}"
         if plan.must_pick:
-            return self._pick(plan.own, what)
-        if self.squash:
-            message = f"{_squash_message(self._title, plan.new)}Convoy-Squashed: {plan.commit}\n"
-            outcome, conflicts = ApplyOutcome.SQUASHED, self.target.squash(plan.commit, message, plan.since)
-        else:
-            message = f"Merge job {short}: {self._title}"
-            outcome, conflicts = ApplyOutcome.MERGED, self.target.merge(plan.commit, message)
+            return self._pick(plan.own, what, options)
+        merge = self.target.work_out(plan.commit, plan.base)
+        verdict = self._approve(merge, what, options)
+        outcome, conflicts = self._commit(merge, must_match=self._is_checked(options))
         extras = (f"With it came {extra}" for extra in plan.extras)
-        applied = self._finish(outcome, what, len(plan.new), conflicts, *extras)
+        applied = self._finish(outcome, what, len(plan.new), conflicts, *extras, *self._left_out, *verdict)
         return replace(applied, other_jobs=plan.other_jobs)
 
-    def apply_alone(self, check: CheckCommit) -> Applied:
-        """Commit the job's own changes, if they pass its check. No gate has seen them without the others."""
-        target, spec, short = self.target, self.changes.latest.spec, self._short
-        target.check_idle()
-        if (commit := pick(target.repo, self.plan.own, target.head)) is None:
-            raise BadInput("job", f"{short} builds on the other work", "Apply all of it")
-        if spec is not None and spec.check:
-            if (outcome := check(spec, target.root, commit)).status is not CheckOutcome.PASSED:
-                cause = outcome.cause or last_lines(outcome.output, MAX_QUOTE_CHARS)
-                remedy = outcome.remedy or "Nothing was changed. Apply all of it, or start the job again"
-                raise BadInput("job", f"{short} alone does not pass the check: {cause}", remedy)
-            note = "The check has passed on exactly these files"
-        else:
-            note = "The job has no check, so nothing has tested it without the other work"
-        target.check_idle()
-        conflicts = target.squash(commit, _squash_message(self._title, self.plan.own), target.head)
-        return self._finish(ApplyOutcome.SQUASHED, f"job {short} alone", len(self.plan.own), conflicts, note)
+    def apply_alone(self, options: ApplyOptions = _DEFAULTS) -> Applied:
+        """Commit the job's own changes. No gate has seen them without the others."""
+        self.target.check_idle()
+        if not self.can_separate:
+            raise BadInput("job", f"{self._short} builds on the other work", "Apply all of it")
+        applied = self._pick(self.plan.own, f"job {self._short} alone", options)
+        if checked_spec(self.changes) is not None:
+            return applied
+        note = "The job has no check, so nothing has tested it without the other work"
+        return replace(applied, notes=(*applied.notes, note))
 
-    def take_out(self) -> Applied:
+    def take_out(self, options: ApplyOptions = _DEFAULTS) -> Applied:
         """Remove the undone work from the branch, and bring nothing else."""
         if not self.plan.undoes:
             return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} has no work that was undone")
         if len(self.plan.undoes) == len(self.plan.new):
-            return self.apply()
+            return self.apply(options)
         self.target.check_idle()
-        return self._pick(self.plan.undoes, self._undoing)
+        return self._pick(self.plan.undoes, self._undoing, options)
 
     @property
     def _short(self) -> str:
@@ -220,13 +239,59 @@ class PendingApply:
         prefix = ("Undo: " if self.is_undone else "Undo a part of: ") if self._only_undoes else ""
         return trailers.one_line(prefix + title, trailers.MAX_SUBJECT)
 
-    def _pick(self, commits: Sequence[pygit2.Commit], what: str) -> Applied:
-        base = str(commits[0].parent_ids[0])
-        if (commit := pick(self.target.repo, commits, base)) is None:
+    @property
+    def _left_out(self) -> Iterator[str]:
+        if left_out := self.plan.left_out:
+            command = f"git merge {str(left_out[-1].id)[:12]}"
+            yield f"Left out {describe_commits(left_out)} on which the job builds. To add that too: {command}"
+
+    def _pick(self, commits: Sequence[pygit2.Commit], what: str, options: ApplyOptions) -> Applied:
+        """Commit the changes of some commits of the result as one."""
+        repo = self.target.repo
+        for base in (self.target.head, str(commits[0].parent_ids[0])):  # the second may leave conflicts
+            if (commit := pick(repo, commits, base)) is not None:
+                break
+        else:
             remedy = f"Pick them with git: {' '.join(str(picked.id)[:12] for picked in commits)}"
             raise BadInput("job", "its commits conflict without those of other jobs", remedy)
-        conflicts = self.target.squash(commit, _squash_message(self._title, commits), base)
-        return self._finish(ApplyOutcome.SQUASHED, what, len(commits), conflicts)
+        merge = self.target.work_out(commit, base)
+        try:
+            verdict = self._approve(merge, what, options)
+        except MergeRefused as refused:  # an update fits the whole result to the branch, not a part of it
+            raise BadInput("job", refused.reason, f"Nothing was changed. {refused.bypass}") from refused
+        conflicts = self.target.squash(
+            merge, _squash_message(self._title, commits), must_match=self._is_checked(options)
+        )
+        return self._finish(ApplyOutcome.SQUASHED, what, len(commits), conflicts, *verdict)
+
+    def _approve(self, merge: Merge, what: str, options: ApplyOptions) -> Sequence[str]:
+        """Raise `MergeRefused` unless the merge may be made. Return sentences on a check that has run."""
+        if merge.tree is None:
+            if options.leaves_conflicts:
+                return ()
+            reason = f"{what} conflicts with {self.branch} in {first_names(merge.conflicts, NAMED)}"
+            raise MergeRefused(self._short, reason, "To resolve it yourself, add --no-check")
+        if options.check is None:
+            return ()
+        verdict = options.check.judge(self.changes, self.target, merge.tree, what)
+        self.target.check_idle()
+        return verdict
+
+    def _is_checked(self, options: ApplyOptions) -> bool:
+        return options.check is not None and checked_spec(self.changes) is not None
+
+    def _commit(self, merge: Merge, *, must_match: bool) -> tuple[ApplyOutcome, Sequence[str]]:
+        """Merge the result. If that would bring unwanted commits, copy the others, or else squash them."""
+        plan = self.plan
+        if not self.squash and plan.base is None:
+            message = f"Merge job {self._short}: {self._title}"
+            return ApplyOutcome.MERGED, self.target.merge(merge, message, must_match=must_match)
+        if not self.squash and self.target.rebase(merge, plan.new):
+            return ApplyOutcome.MERGED, ()
+        message = _squash_message(self._title, plan.new)
+        if not plan.left_out:  # this trailer stands for all ancestors of the commit
+            message += f"Convoy-Squashed: {plan.commit}\n"
+        return ApplyOutcome.SQUASHED, self.target.squash(merge, message, must_match=must_match)
 
     def _finish(
         self, outcome: ApplyOutcome, what: str, commits: int, conflicts: Sequence[str], *notes: str
@@ -275,14 +340,18 @@ async def prepare_apply(
         reason = f"the branch of {short} still has work that was undone"
         raise BadInput("job", reason, f"Publish the undo first: convoy publish {short}")
     diff = await diff_of(fleet, changes, with_binary=False)
+    related = [*changes.jobs, *related_jobs(changes.latest, await fleet.jobs().jobs())]
+    ids = {name for member in related for name in (member.job_id, *member.tasks)}
+    ids.update(change.job_id for change in changes.changes)
 
     def prepare() -> PendingApply:
         target, source = _open_target(view.base, directory, fleet.cache), open_base(view.base, fleet.cache)
         if (commit := result_commit(changes, source).commit) not in target.repo:
             target.fetch(source.repo.path, commit)
-        plan, notes = _plan(changes, target.repo, target.head, source, squash=squash)
+        plan, notes = _plan(changes, target.repo, target.head, source)
         lacking = () if diff.is_undone else changes.notes
-        return PendingApply(changes, target, plan, diff.is_undone, (*lacking, *notes), squash)
+        opened = _describe_opened_work(target, commit, {name[:SHORT_ID] for name in ids})
+        return PendingApply(changes, target, plan, diff.is_undone, (*lacking, *notes, *opened), squash)
 
     return await asyncio.to_thread(prepare)
 
@@ -312,6 +381,25 @@ def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget
     if base.commit not in target.repo:
         raise BadInput("repository", f"{root} lacks {base.commit[:12]}, on which the job builds", remedy)
     return target
+
+
+def _describe_opened_work(target: MergeTarget, result: str, names: Collection[str]) -> Iterator[str]:
+    """Yield a sentence for the user's own work in each of these worktrees of `convoy open`."""
+    for worktree in Worktree.all_of(target.repo):
+        if worktree.path.name not in names or worktree.path == target.root.resolve():
+            continue
+        try:
+            commits = worktree.own_commits(target.head, result)
+            edited = worktree.uncommitted_files()
+        except BadInput as error:
+            yield f"Any work of yours in {worktree.path} is not included: {error.reason}"
+            continue
+        if commits:
+            described = describe_commits([target.repo[commit].peel(pygit2.Commit) for commit in commits])
+            command = f"git cherry-pick {' '.join(commit[:12] for commit in commits)}"
+            yield f"Not included: your {described} in {worktree.path}. To add that too: {command}"
+        if edited:
+            yield f"Not included: your uncommitted edits in {worktree.path}: {first_names(edited, NAMED)}"
 
 
 def _squash_message(title: str, commits: Sequence[pygit2.Commit]) -> str:

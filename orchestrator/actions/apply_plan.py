@@ -1,6 +1,5 @@
 """Asks git what the result of a job would change in a branch. `diff` shows that, and `apply` does it."""
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -11,15 +10,13 @@ from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges
 from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git import trailers
-from codeconvoy.workers.git.incoming import contains, walk
-from codeconvoy.workers.git.merged import is_merged, touched_paths
-from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.git.comparison import compare_result
+from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.merged import touched_paths
+from codeconvoy.workers.git.picks import base_without
+from codeconvoy.workers.git.trees import changed_paths, entry_at
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
-
-_SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
-"""Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""
-_TASK = re.compile(r"^\s*Convoy-Task: (\S+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,17 +25,20 @@ class ApplyPlan:
 
     commit: str
     """The commit that holds the result."""
-    since: str | None
-    """The last commit of the result that the branch has as a squash."""
+    base: str | None
+    """The merge base that leaves out the commits which must not come; None if a plain merge is right."""
     new: Sequence[pygit2.Commit]
-    """The later commits of the result."""
+    """The commits that come, without merges."""
     own: Sequence[pygit2.Commit]
-    """Those of them that are the job's, and that the branch does not have under another id."""
+    """Those of them that are the job's."""
     undoes: Sequence[pygit2.Commit]
     """Those of the job's that take back work which the branch still has."""
+    left_out: Sequence[pygit2.Commit] = ()
+    """The commits on which the result builds, that the branch lacks, and that don't come."""
+    conflicts: tuple[str, ...] = ()
     is_applied: bool = False
     must_pick: bool = False
-    """A merge would leave undone work that the branch has as a squash, or add other work to a mere undo."""
+    """A merge would add other work to a mere undo."""
     other_jobs: tuple[str, ...] = ()
     """The ids of the jobs whose work, or whose undoing, comes along."""
     extras: tuple[str, ...] = ()
@@ -56,24 +56,29 @@ class _Incoming:
 
 
 def plan_apply(
-    changes: JobChanges, repo: pygit2.Repository, head: str, commit: str, *, squash: bool = False
+    changes: JobChanges, repo: pygit2.Repository, head: str, commit: str, *, with_foreign: bool = False
 ) -> ApplyPlan:
-    """Return what the result in `commit` would bring to `head`. Both must share a history in `repo`."""
-    messages = "\n".join(map(trailers.text_of, walk(repo, head, [commit])))
-    since = _last_squashed(repo, head, commit, set(_SQUASHED.findall(messages)))
-    new = list(walk(repo, commit, [head, *filter(None, [since])]))[::-1]
-    incoming = [_identify(changes, candidate) for candidate in new if len(candidate.parent_ids) == 1]
-    lacking = _without_copies(repo, head, incoming, set(_TASK.findall(messages)))
-    own_numbers = {change.number for change in changes.own}
-    own = [item for item in lacking if item.change and item.change.number in own_numbers]
+    """Return what the result in `commit` would bring to `head`. Both must share a history in `repo`.
+
+    `with_foreign` adds the commits on which the result builds, and which `head` lacks.
+    """
+    workspace = changes.workspace
+    assert workspace is not None, "the job has changes"
+    compared = compare_result(repo, workspace.name, workspace.base.commit, commit, head)
+    if not compared.pending:
+        absorbed = _own_among(changes, [_identify(changes, one) for one in compared.absorbed])
+        return ApplyPlan(commit, None, (), [item.commit for item in absorbed], (), is_applied=True)
+    left_out = () if with_foreign else compared.foreign
+    unwanted = [*compared.copied, *left_out]
+    base = base_without(repo, commit, head, unwanted) if unwanted else None
+    wanted = {one.id for one in (*compared.pending, *compared.foreign)} - {one.id for one in left_out}
+    new = [candidate for candidate in walk(repo, commit, [head]) if candidate.id in wanted][::-1]
+    lacking = [_identify(changes, candidate) for candidate in new]
+    own = _own_among(changes, lacking)
     undoes = [item.commit for item in own if _removes_applied_work(repo, head, item, lacking, changes)]
-    plan = ApplyPlan(commit, since, new, [item.commit for item in own], undoes)
-    if undoes and (since or len(lacking) < len(incoming)):
-        return replace(plan, must_pick=True)
-    if not undoes and _is_applied(repo, head, plan):
-        return replace(plan, is_applied=True)
-    base = since if squash and since else str(repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)))
-    touched = touched_paths(repo, base, head, commit)
+    plan = ApplyPlan(commit, base, new, [item.commit for item in own], undoes, left_out, compared.conflicts)
+    fork = base or str(repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)))
+    touched = touched_paths(repo, fork, head, commit)
     by_job = _foreign_paths(repo, lacking, changes, touched)
     other_jobs = tuple(filter(None, by_job))
     if by_job and undoes and len(undoes) == len(own):
@@ -84,16 +89,18 @@ def plan_apply(
     return replace(plan, other_jobs=other_jobs, extras=tuple(_describe(by_job, touched - shown)))
 
 
-def pick(repo: pygit2.Repository, commits: Sequence[pygit2.Commit], onto: str) -> str | None:
-    """Return a child of `onto` with the changes of these commits; None if they conflict. No ref changes."""
-    tree = repo[onto].peel(pygit2.Tree)
-    for commit in commits:
-        merged = repo.merge_trees(commit.parents[0].tree, tree, commit.tree)
-        if merged.conflicts is not None:
-            return None
-        tree = repo[merged.write_tree(repo)].peel(pygit2.Tree)
-    author = pygit2.Signature(*trailers.COMMITTER)
-    return str(repo.create_commit(None, author, author, "Pick\n", tree.id, [pygit2.Oid(hex=onto)]))
+def describe_commits(commits: Sequence[pygit2.Commit], kind: str = "commit") -> str:
+    subjects = [_subject_of(commit) for commit in commits]
+    return f"{counted(len(commits), kind)} ({first_names(subjects, NAMED)})"
+
+
+def _subject_of(commit: pygit2.Commit) -> str:
+    return f"“{short_goal(trailers.text_of(commit))}”"
+
+
+def _own_among(changes: JobChanges, incoming: Sequence[_Incoming]) -> list[_Incoming]:
+    numbers = {change.number for change in changes.own}
+    return [item for item in incoming if item.change and item.change.number in numbers]
 
 
 def _identify(changes: JobChanges, commit: pygit2.Commit) -> _Incoming:
@@ -104,43 +111,7 @@ def _identify(changes: JobChanges, commit: pygit2.Commit) -> _Incoming:
     return _Incoming(commit, trailer, None)
 
 
-# What the branch has already ----------------------------------------------------------------------
-
-
-def _last_squashed(repo: pygit2.Repository, head: str, commit: str, named: set[str]) -> str | None:
-    """Return the newest commit of the result that `head` holds as a squash, or the result itself."""
-    if any(squashed_id in repo and contains(repo, squashed_id, commit) for squashed_id in named):
-        return commit
-    return next(
-        (str(ancestor.id) for ancestor in walk(repo, commit, [head]) if str(ancestor.id) in named), None
-    )
-
-
-def _without_copies(
-    repo: pygit2.Repository, head: str, incoming: Sequence[_Incoming], named_tasks: set[str]
-) -> list[_Incoming]:
-    """Drop the commits that were squashed or picked into `head`: by their tasks or, if undone, by content."""
-    lacking = [item for item in incoming if not (item.trailer and item.trailer.task in named_tasks)]
-    undoes = [(item.commit, item.change) for item in lacking if item.change and is_undo(item.change)]
-    for commit, undo in undoes:
-        if _has_copy(repo, head, commit):
-            lacking = [item for item in lacking if not (item.change and takes_back(undo, item.change))]
-    return lacking
-
-
-def _has_copy(repo: pygit2.Repository, head: str, undo: pygit2.Commit) -> bool:
-    """Return whether commits that only `head` has hold the work which a commit reverts."""
-    tree = repo[head].peel(pygit2.Tree)
-    merged = repo.merge_trees(undo.parents[0].tree, tree, undo.tree)
-    if merged.conflicts is not None:  # the user has edited a copy, or the same lines without one
-        return is_merged(repo, str(undo.parent_ids[0]), head)
-    edited = changed_files(repo, str(repo.merge_base(pygit2.Oid(hex=head), undo.id)), head)
-    return any(delta.new_file.path in edited for delta in merged.diff_to_tree(tree).deltas)
-
-
-def _is_applied(repo: pygit2.Repository, head: str, plan: ApplyPlan) -> bool:
-    tasks = [trailer.task for trailer in map(trailers.of_commit, plan.new) if trailer is not None]
-    return not plan.new or is_merged(repo, plan.commit, head, tasks if len(tasks) == len(plan.new) else ())
+# Undone work --------------------------------------------------------------------------------------
 
 
 def _applied_paths(undo: Change, lacking: Sequence[_Incoming], changes: JobChanges) -> set[str]:
@@ -171,10 +142,13 @@ def _foreign_paths(
     undoes = [item.change for item in lacking if item.change and is_undo(item.change)]
     by_job: dict[str, list[tuple[_Incoming, set[str]]]] = {}
     for item in lacking:
-        files = changed_files(repo, str(item.commit.parent_ids[0]), str(item.commit.id))
-        change, paths, job_id = item.change, set(files), item.trailer.job if item.trailer else ""
+        change = item.change
+        paths = changed_paths(item.commit)
+        job_id = item.trailer.job if item.trailer else ""
         if change is not None and change.number in own:  # a person may have amended it
-            paths -= {path for path, _, after in change.files if path in files and files[path][1] == after}
+            paths -= {
+                path for path, _, after in change.files if entry_at(repo, str(item.commit.id), path) == after
+            }
             job_id = ""
         elif change is not None and is_undo(change):
             paths, job_id = _applied_paths(change, lacking, changes), change.reverts
@@ -188,12 +162,12 @@ def _foreign_paths(
 def _describe(by_job: Mapping[str, Sequence[tuple[_Incoming, set[str]]]], unshown: set[str]) -> Iterator[str]:
     for job_id, commits in by_job.items():
         paths = set().union(*(files for _, files in commits))
-        subjects = [f"“{short_goal(trailers.text_of(item.commit))}”" for item, _ in commits]
         if not job_id:
-            source = f"{counted(len(commits), 'other commit')} ({first_names(subjects, NAMED)})"
+            source = describe_commits([item.commit for item, _ in commits], "other commit")
         elif all(item.change and is_undo(item.change) for item, _ in commits):
             source = f"the undoing of job {job_id[:SHORT_ID]}"
         else:
+            subjects = [_subject_of(item.commit) for item, _ in commits]
             source = f"job {job_id[:SHORT_ID]} ({first_names(subjects, 1)})"
         yield f"{source}, in {first_names(sorted(paths), NAMED)}"
         unshown = unshown - paths

@@ -6,10 +6,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.apply import preview_apply
+from codeconvoy.orchestrator.actions.apply_plan import describe_commits
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.drafts import read_draft_diff
 from codeconvoy.orchestrator.views.job_result import (
+    NAMED,
     JobChanges,
     JobDiff,
     diff_of,
@@ -18,6 +20,7 @@ from codeconvoy.orchestrator.views.job_result import (
 )
 from codeconvoy.orchestrator.views.lookup import find_job_or_task, latest_tasks
 from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.coding.turns.activities import RedisActivities
@@ -68,7 +71,15 @@ async def read_result_diff(
         return replace(diff, notes=(*diff.notes, f"What else `convoy apply` would bring is unknown: {error}"))
     if diff.is_undone and not plan.undoes:  # `apply` refuses it
         return diff
-    notes = (f"{branch} still has work that was undone, and `convoy apply` takes it out",) * bool(plan.undoes)
+    notes = []
+    if plan.left_out and not plan.is_applied:
+        left_out = describe_commits(plan.left_out)
+        notes.append(f"{branch} lacks {left_out} on which the job builds. `convoy apply` asks about that")
+    if plan.conflicts and not (plan.is_applied or plan.undoes):
+        command = f"convoy update {changes.latest.job_id[:SHORT_ID]}"
+        notes.append(f"The result conflicts with {branch} in {first_names(plan.conflicts, NAMED)}: {command}")
+    if plan.undoes:
+        notes.append(f"{branch} still has work that was undone, and `convoy apply` takes it out")
     return replace(diff, notes=(*diff.notes, *notes), extras=plan.extras, other_jobs=plan.other_jobs)
 
 

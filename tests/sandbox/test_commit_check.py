@@ -3,11 +3,11 @@
 import pygit2
 import pytest
 
-from codeconvoy.orchestrator.actions.apply_plan import pick
 from codeconvoy.orchestrator.actions.project.commit_check import check_commit
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from tests.support.samples.git_repos import commit, git, repository
 

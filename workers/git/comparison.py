@@ -40,6 +40,8 @@ class Comparison:
     """The pending commits that conflict with the branch."""
     conflicts: tuple[str, ...] = ()
     """The files in which they do."""
+    absorbed: Sequence[pygit2.Commit] = ()
+    """The commits that count as applied since the branch has their sum, as of a goal and its undoing."""
 
     @property
     def pending_tasks(self) -> set[str]:
@@ -72,14 +74,25 @@ def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: s
     pending = [commit for commit in lacking if commit.id in own]
     foreign = [commit for commit in lacking if commit.id not in own]
     copied = [commit for commit in absent if commit.id in copies]
-    conflicts = _conflicts(repo, result, head, [*foreign, *copied]) if pending else ()
-    applied = [
+    of_workspace = [
         commit
         for commit in walk(repo, result, [base])
-        if len(commit.parent_ids) == 1 and commit.id not in own and _is_of(workspace, commit)
-    ]
+        if len(commit.parent_ids) == 1 and _is_of(workspace, commit)
+    ][::-1]
+    if not pending:
+        return Comparison(of_workspace, (), foreign, copied)
+    if left_out := [*foreign, *copied]:
+        merged = merge_on(repo, base_without(repo, result, head, left_out), head, result)
+        is_absorbed = _changes_nothing(merged, repo[head].peel(pygit2.Tree))
+    else:
+        merged = repo.merge_commits(pygit2.Oid(hex=head), pygit2.Oid(hex=result))
+        is_absorbed = _was_squashed(repo, result, head)
+    if is_absorbed:
+        return Comparison(of_workspace, (), foreign, copied, absorbed=pending)
+    applied = [commit for commit in of_workspace if commit.id not in own]
+    conflicts = tuple(conflicts_of(merged))
     conflicting = _find_conflicting(repo, pending, head, conflicts)
-    return Comparison(applied[::-1], pending, foreign, copied, conflicting, conflicts)
+    return Comparison(applied, pending, foreign, copied, conflicting, conflicts)
 
 
 def _is_of(workspace: str, commit: pygit2.Commit) -> bool:
@@ -116,13 +129,16 @@ def _own_commits(
     return own
 
 
-def _conflicts(
-    repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]
-) -> tuple[str, ...]:
-    if not left_out:
-        return tuple(conflicts_of(repo.merge_commits(pygit2.Oid(hex=head), pygit2.Oid(hex=result))))
-    base = base_without(repo, result, head, left_out)
-    return tuple(conflicts_of(merge_on(repo, base, head, result)))
+def _changes_nothing(merged: pygit2.Index, tree: pygit2.Tree) -> bool:
+    return merged.conflicts is None and not len(merged.diff_to_tree(tree))
+
+
+def _was_squashed(repo: pygit2.Repository, result: str, head: str) -> bool:
+    """Return whether a branch has got all changes of a result at once. No changes are no evidence."""
+    fork = repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=result))
+    if fork is None or repo[fork].peel(pygit2.Tree).id == repo[result].peel(pygit2.Tree).id:
+        return False
+    return is_merged(repo, result, head)
 
 
 def _find_conflicting(
@@ -194,8 +210,7 @@ class _Branch:
         )
 
     def _holds(self, holder: pygit2.Commit, commit: pygit2.Commit) -> bool:
-        merged = merge_change(self._repo, commit, holder.tree)
-        return merged.conflicts is None and not len(merged.diff_to_tree(holder.tree))
+        return _changes_nothing(merge_change(self._repo, commit, holder.tree), holder.tree)
 
     @cached_property
     def _changes(self) -> set[tuple[str, int | None]]:

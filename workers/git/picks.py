@@ -14,15 +14,23 @@ def merge_change(repo: pygit2.Repository, commit: pygit2.Commit, tree: pygit2.Tr
     return repo.merge_trees(commit.parents[0].tree, tree, commit.tree)
 
 
-def pick(repo: pygit2.Repository, commits: Sequence[pygit2.Commit], onto: str) -> str | None:
-    """Return a child of `onto` with the changes of these commits; None if they conflict."""
-    tree = repo[onto].peel(pygit2.Tree)
+def picked_trees(
+    repo: pygit2.Repository, commits: Sequence[pygit2.Commit], onto: str
+) -> list[pygit2.Oid] | None:
+    """Return the tree of `onto`, and the tree after each commit that is picked; None if one conflicts."""
+    trees = [repo[onto].peel(pygit2.Tree).id]
     for commit in commits:
-        merged = merge_change(repo, commit, tree)
+        merged = merge_change(repo, commit, repo[trees[-1]].peel(pygit2.Tree))
         if merged.conflicts is not None:
             return None
-        tree = repo[merged.write_tree(repo)].peel(pygit2.Tree)
-    return scratch_commit(repo, tree.id, [onto])
+        trees.append(merged.write_tree(repo))
+    return trees
+
+
+def pick(repo: pygit2.Repository, commits: Sequence[pygit2.Commit], onto: str) -> str | None:
+    """Return a child of `onto` with the changes of these commits; None if they conflict."""
+    trees = picked_trees(repo, commits, onto)
+    return None if trees is None else scratch_commit(repo, trees[-1], [onto])
 
 
 def base_without(repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]) -> str:

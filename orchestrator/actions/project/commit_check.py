@@ -1,6 +1,7 @@
 """Runs a job's check on a commit that no workspace has, in the sandbox of this machine."""
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
@@ -17,7 +18,7 @@ from codeconvoy.workers.tasks.checks.whole_check import run_check
 def check_commit(
     settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str
 ) -> CommandOutcome:
-    """Run `prepare` and the check of a job on a commit of the repository at `root`."""
+    """Run `prepare` and the check of a job from scratch, on a commit of the repository at `root`."""
     setup = CheckSetup(
         check=spec.check,
         prepare=spec.prepare,
@@ -26,8 +27,9 @@ def check_commit(
         check_report=spec.check_report,
         services=spec.services,
     )
-    commands, tree = local_commands(settings, setup, log), local_tree(settings, str(root), commit)
+    commands = replace(local_commands(settings, setup, log), is_fresh=True)
+    tree = local_tree(settings, str(root), commit)
     try:
         return asyncio.run(run_check(commands, tree, spec.round_seconds, Reuse.NONE))
     except AgentError as error:
-        raise Unavailable("prepare", error.reason, "Nothing was changed. Try it in `convoy shell`") from error
+        raise Unavailable("prepare", error.reason, "Try it in `convoy shell`") from error

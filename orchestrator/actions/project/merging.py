@@ -6,7 +6,10 @@ The user's filters, merge drivers and signing apply. Hooks don't run, since an a
 """
 
 import os
-from collections.abc import Collection, Iterator
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
 from pathlib import Path, PurePosixPath
 
 import pygit2
@@ -14,7 +17,8 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.command import GitFailed, git
-from codeconvoy.workers.git.merged import touched_paths
+from codeconvoy.workers.git.merged import conflicts_of, touched_paths
+from codeconvoy.workers.git.picks import picked_trees, scratch_commit
 from codeconvoy.workers.git.source import FETCH, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
 
@@ -29,6 +33,19 @@ _IN_PROGRESS = {
     "BISECT_LOG": "bisect",
 }
 """git's unfinished operations, by their entries in the git directory."""
+_CHECK_TRAILER = re.compile(rb"^Convoy-Check: .*\n", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class Merge:
+    """A merge into `HEAD` that has been worked out, and has changed nothing yet."""
+
+    commit: str
+    base: str | None
+    """The merge base, if it is not the one that git would find."""
+    tree: pygit2.Oid | None
+    """The files after the merge; None if it has conflicts."""
+    conflicts: Sequence[str] = ()
 
 
 class MergeTarget:
@@ -43,8 +60,10 @@ class MergeTarget:
         self._git_directory = Path(source.opened.path)
 
     def check_idle(self) -> None:
-        if self.current_commit() != self.head:  # as while the user thinks about a question
-            raise BadInput("repository", "HEAD has moved meanwhile", "Run the command again")
+        # The user may have gone on working during a question or a check.
+        branch = self._git("branch", "--show-current").strip()
+        if self.current_commit() != self.head or branch != self.branch:
+            raise BadInput("repository", "HEAD has moved meanwhile", "Nothing was changed. Apply it again")
         for name, operation in _IN_PROGRESS.items():
             if (self._git_directory / name).exists():
                 raise BadInput("repository", f"a {operation} is in progress", "Finish it: see `git status`")
@@ -56,36 +75,91 @@ class MergeTarget:
         """Get a commit from another repository. No ref changes."""
         self._git("fetch", *FETCH, "--", repository, commit)
 
-    def merge(self, commit: str, message: str) -> list[str]:
-        """Merge a commit, by a fast-forward if git's settings allow one. Return the files that conflict."""
-        self._check_untouched(commit, None)
+    def work_out(self, commit: str, base: str | None) -> Merge:
+        """Return what merging a commit would give, unless it would touch uncommitted work."""
+        self._check_untouched(commit, base)
+        ours = self._child_of(base, self.head) if base else self.head
+        theirs = self._child_of(base, commit) if base else commit
+        arguments = ("merge-tree", "--stdin", "--name-only", "--no-messages")
         try:
-            return self._combine("merge", "--no-squash", "--commit", "--no-autostash", "-m", message, commit)
-        except BadInput as error:
-            is_staged = (self._git_directory / "MERGE_HEAD").exists()  # as when the commit can't be signed
-            remedy = _STAGED if is_staged else "See `git status`, or try --squash"
-            raise BadInput(error.field, error.reason, remedy) from error
+            output = git(None, arguments, given=f"{ours} {theirs}\n".encode(), directory=self.root)
+        except GitFailed:  # git before 2.39; libgit2 knows none of the user's merge drivers
+            merged = self.repo.merge_commits(pygit2.Oid(hex=ours), pygit2.Oid(hex=theirs))
+            conflicts = conflicts_of(merged)
+            return Merge(commit, base, None if conflicts else merged.write_tree(self.repo), conflicts)
+        status, tree, *paths = output.rstrip("\0").split("\0")
+        return Merge(commit, base, pygit2.Oid(hex=tree) if status == "1" else None, paths)
 
-    def squash(self, commit: str, message: str, since: str | None) -> list[str]:
-        """Commit the changes of a commit and its ancestors as one. Return the files that conflict.
+    def merge(self, merge: Merge, message: str, *, must_match: bool) -> list[str]:
+        """Merge a commit, by a fast-forward if git's settings allow one. Return the files that conflict.
 
-        `since` is an ancestor that was squashed before, which git can't know to be the merge base.
+        With `must_match`, only the tree that was worked out is committed.
         """
-        self._git("var", "GIT_COMMITTER_IDENT")  # fails without an identity, before a file has changed
-        self._check_untouched(commit, since)
-        if since is None:
-            conflicts = self._combine("merge", "--squash", "--no-commit", "--ff", "--no-autostash", commit)
-        else:
-            rest = self._git(
-                "commit-tree", "--no-gpg-sign", "-p", since, "-m", "Squash", f"{commit}^{{tree}}"
+        self._check_untouched(merge.commit, None)
+        try:
+            conflicts = self._combine(
+                "merge", "--no-squash", "--no-commit", "--no-autostash", "-m", message, merge.commit
             )
-            conflicts = self._combine("cherry-pick", "--no-commit", rest.strip())
+        except BadInput as error:
+            raise BadInput(error.field, error.reason, "See `git status`, or try --squash") from error
+        if not conflicts and (self._git_directory / "MERGE_HEAD").exists():
+            self._commit_staged(merge, "--no-edit", must_match=must_match)
+        return conflicts
+
+    def squash(self, merge: Merge, message: str, *, must_match: bool) -> list[str]:
+        """Do what `merge` does, as one commit with a single parent."""
+        self._git("var", "GIT_COMMITTER_IDENT")  # fails without an identity, before a file has changed
+        self._check_untouched(merge.commit, merge.base)
+        if merge.base is None:
+            options = ("--squash", "--no-commit", "--ff", "--no-autostash")
+            conflicts = self._combine("merge", *options, merge.commit)
+        else:
+            conflicts = self._combine("cherry-pick", "--no-commit", self._child_of(merge.base, merge.commit))
         # `git commit` offers this message after the user has resolved the conflicts.
         (self._git_directory / "MERGE_MSG").unlink(missing_ok=True)
         (file := self._git_directory / "SQUASH_MSG").write_text(message, encoding="utf-8")
         if not conflicts:
-            self._git("commit", "--quiet", "--allow-empty", "-F", str(file), remedy=_STAGED)
+            self._commit_staged(merge, "--allow-empty", "-F", str(file), must_match=must_match)
         return conflicts
+
+    def rebase(self, merge: Merge, commits: Sequence[pygit2.Commit]) -> bool:
+        """Add copies of these commits, if they lead to the tree of the merge. Return whether they do."""
+        trees = picked_trees(self.repo, commits, self.head)
+        if trees is None or trees[-1] != merge.tree:
+            return False
+        # Unlike `git commit`, `git commit-tree` ignores this setting.
+        is_signed = self._git("config", "--type=bool", "--default=false", "commit.gpgSign").strip() == "true"
+        tip = self.head
+        for commit, tree in zip(commits, trees[1:], strict=True):
+            tip = self._copy(commit, tree, tip, is_signed=is_signed)
+        self.check_idle()
+        self._check_untouched(tip, None)
+        self._git("merge", "--ff-only", "--no-squash", "--no-autostash", tip)
+        return True
+
+    def _copy(self, commit: pygit2.Commit, tree: pygit2.Oid, parent: str, *, is_signed: bool) -> str:
+        zone = timezone(timedelta(minutes=commit.author.offset))
+        author = {
+            "GIT_AUTHOR_NAME": os.fsdecode(commit.author.raw_name),
+            "GIT_AUTHOR_EMAIL": os.fsdecode(commit.author.raw_email),
+            "GIT_AUTHOR_DATE": datetime.fromtimestamp(commit.author.time, zone).isoformat(),
+        }
+        message = _CHECK_TRAILER.sub(b"", commit.raw_message)  # the gate has checked other files
+        signing = "--gpg-sign" if is_signed else "--no-gpg-sign"
+        arguments = ("commit-tree", signing, "-p", parent, str(tree))
+        return self._git(*arguments, given=message, further=author).strip()
+
+    def _child_of(self, base: str, commit: str) -> str:
+        """Return a commit with the files of another one, so that git takes `base` as the merge base."""
+        return scratch_commit(self.repo, self.repo[commit].peel(pygit2.Tree).id, [base])
+
+    def _commit_staged(self, merge: Merge, *options: str, must_match: bool) -> None:
+        # A setting such as `branch.NAME.mergeOptions` applies only to the real merge.
+        if must_match and self._git("write-tree").strip() != str(merge.tree):
+            self._git("reset", "--merge")
+            reason = "its merge settings give other files than those that were checked"
+            raise BadInput("repository", reason, "Nothing was changed. To skip the check, add --no-check")
+        self._git("commit", "--quiet", *options, remedy=_STAGED)
 
     def current_commit(self) -> str:
         return self._git("rev-parse", "HEAD").strip()
@@ -157,9 +231,15 @@ class MergeTarget:
     def _list(self, command: str, *options: str) -> list[str]:
         return self._git(command, "-z", *options).split("\0")[:-1]
 
-    def _git(self, *arguments: str, remedy: str = "See `git status`") -> str:
+    def _git(
+        self,
+        *arguments: str,
+        remedy: str = "See `git status`",
+        given: bytes = b"",
+        further: Mapping[str, str] | None = None,
+    ) -> str:
         try:
-            return git(None, arguments, directory=self.root)
+            return git(None, arguments, directory=self.root, given=given, further=further)
         except GitFailed as failed:
             raise BadInput(
                 "repository", f"`git {arguments[0]}` has failed: {failed.reason.rstrip('.')}", remedy

@@ -55,6 +55,12 @@ class Worktree:
     def all_in(cls, data: Path) -> list["Worktree"]:
         return [cls(file.parent) for file in sorted(data.resolve().glob(f"{WORKTREES}/*/.git"))]
 
+    @classmethod
+    def all_of(cls, repo: pygit2.Repository) -> list["Worktree"]:
+        """Return those of a repository, whichever fleet has opened them."""
+        paths = sorted(Path(repo.lookup_worktree(name).path) for name in repo.list_worktrees())
+        return [cls(path) for path in paths if path.parent.name == WORKTREES and cls(path).exists]
+
     @property
     def exists(self) -> bool:
         return (self.path / ".git").exists()
@@ -116,6 +122,16 @@ class Worktree:
         if not self.edited_files():
             return bool(tree.git("rev-list", "-1", "HEAD", "--not", "--glob=refs/*"))
         return bool(tree.changes() or tree.git("rev-list", "-1", "HEAD", "--not", "--branches", "--remotes"))
+
+    def own_commits(self, branch: str, result: str) -> list[str]:
+        """Return the user's commits here, oldest first, that neither of these commits has, even as copies."""
+        hidden = ("--not", self._saved_commit(self._repository()), result)
+        options = ("--reverse", "--no-merges", "--cherry-pick", "--right-only")
+        return self._tree().git("rev-list", *options, f"{branch}...HEAD", *hidden).split()
+
+    def uncommitted_files(self) -> list[str]:
+        """Return the files with edits of the user that are in no commit, and were not handed back."""
+        return sorted(set(self._tree().changes()) & set(self.edited_files()))
 
     def ignored_files(self) -> list[str]:
         options = ("-z", "--others", "--ignored", "--exclude-standard", "--directory")

@@ -1,10 +1,21 @@
-"""Prints what `convoy apply` or `convoy undo` has done to the user's branch."""
+"""Shows how `convoy apply` or `convoy undo` checks and changes the user's branch."""
+
+from functools import partial
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome
+from codeconvoy.orchestrator.actions.apply import Applied, ApplyOptions, ApplyOutcome
+from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.command_text import printed_log
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
+
+
+def terminal_options(*, can_ask: bool) -> ApplyOptions:
+    """Return the options with which the check prints its output. Only a script gets conflict markers."""
+    check = ApplyCheck(partial(check_here, load_settings(), printed_log()), print_note)
+    return ApplyOptions(check, leaves_conflicts=not can_ask)
 
 
 def report_applied(applied: Applied, output: Output) -> None:

@@ -3,16 +3,16 @@
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import PendingApply, prepare_apply
+from codeconvoy.orchestrator.actions.apply import ApplyOptions, PendingApply, prepare_apply
+from codeconvoy.orchestrator.actions.apply_plan import describe_commits
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.ui.cli.applied import report_applied
+from codeconvoy.orchestrator.ui.cli.applied import report_applied, terminal_options
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -29,10 +29,6 @@ from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec
-
-if TYPE_CHECKING:
-    from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
 
 def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:
@@ -92,12 +88,18 @@ def apply_job(
     job: JobId = None,
     squash: Annotated[bool, typer.Option("--squash", help="Squash the result into one commit.")] = False,
     output: OutputOption = Output.TEXT,
+    no_check: Annotated[
+        bool, typer.Option("--no-check", help="Merge without running the check, and leave any conflicts.")
+    ] = False,
 ) -> None:
     """Merge the result of a job into the current branch.
 
-    If the result branch also has the work of other jobs, you are asked at a terminal, and can take this job
-    alone. Nothing is done if the merge would touch uncommitted work. Conflicts are left as git leaves them,
-    and the exit code is then 1.
+    If the merged files have not passed the job's check, it runs first. If they fail it, your branch stays as
+    it is, and `convoy update` has the agents adapt their work. The same is true of a conflict at a terminal.
+    In a script, conflicts are left as git leaves them, and the exit code is then 1.
+
+    If the result also has the work of other jobs, or builds on commits that your branch lacks, you are asked
+    at a terminal. Nothing is done if the merge would touch uncommitted work.
 
     ```sh
     convoy apply
@@ -114,10 +116,22 @@ def apply_job(
 
     pending = with_fleet(work)
     can_ask = output is Output.TEXT and is_attended()
+    if can_ask and _asks_for_foreign(pending):
+        pending = pending.with_foreign()
     is_alone = (
         can_ask and bool(pending.plan.other_jobs) and not pending.is_undone and _asks_for_job_alone(pending)
     )
-    report_applied(pending.apply_alone(_check_here) if is_alone else pending.apply(), output)
+    options = ApplyOptions(check=None) if no_check else terminal_options(can_ask=can_ask)
+    report_applied(pending.apply_alone(options) if is_alone else pending.apply(options), output)
+
+
+def _asks_for_foreign(pending: PendingApply) -> bool:
+    """Ask whether to bring the commits on which the result builds, if the branch lacks any."""
+    plan = pending.plan
+    if not plan.left_out or plan.is_applied or plan.must_pick or pending.is_undone:
+        return False
+    print_note(f"The result builds on {describe_commits(plan.left_out)} that {pending.branch} lacks.")
+    return typer.confirm("Bring that too?", err=True)
 
 
 def _asks_for_job_alone(pending: PendingApply) -> bool:
@@ -137,12 +151,3 @@ def _asks_for_job_alone(pending: PendingApply) -> bool:
             raise typer.Abort
         if answer in ("j", "job", "alone", "a", "all"):
             return answer not in ("a", "all")
-
-
-def _check_here(spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
-    # Both are slow to import.
-    from codeconvoy.orchestrator.actions.project.commit_check import check_commit
-    from codeconvoy.orchestrator.ui.cli.command_text import printed_log
-
-    print_note("Running the check on this job alone…")
-    return check_commit(load_settings(), printed_log(), spec, root, commit)

@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.actions.apply import PendingApply, find_applied_wor
 from codeconvoy.orchestrator.client.steering import Undone
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
-from codeconvoy.orchestrator.ui.cli.applied import report_applied
+from codeconvoy.orchestrator.ui.cli.applied import report_applied, terminal_options
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -57,7 +57,7 @@ def undo_job(
         return
     fact = plain(f"Your branch {pending.branch} still has this work.")
     if is_attended() and typer.confirm(f"{fact} Take it out, by a new commit?", err=True):
-        report_applied(pending.take_out(), output)
+        report_applied(pending.take_out(terminal_options(can_ask=True)), output)
     else:
         command = f"convoy apply {done.job.job_id[:SHORT_ID]}"
         stdout().print(f"{fact} To take it out: {command}", soft_wrap=True)

@@ -15,11 +15,13 @@ import typer
 from codeconvoy.orchestrator.actions import rescue
 from codeconvoy.orchestrator.actions.apply import (
     Applied,
+    ApplyOptions,
     ApplyOutcome,
     find_applied_work,
     find_apply_target,
     prepare_apply,
 )
+from codeconvoy.orchestrator.actions.apply_check import ApplyCheck
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.actions.take_over import open_job
 from codeconvoy.orchestrator.actions.undo import undo
@@ -154,15 +156,6 @@ def test_a_commit_that_cannot_be_signed_is_left_to_the_user(jobs, squash):
         applied(jobs, job, squash=squash)
     git(repo, "commit", "--no-edit", "--no-gpg-sign")
     assert applied(jobs, job).outcome is ApplyOutcome.ALREADY_APPLIED
-
-
-def test_commits_of_the_branch_on_which_the_job_began_are_named(jobs):
-    git(jobs.repo, "switch", "-c", "feature")
-    commit(jobs.repo, {"draft.txt": b"x"}, "Work in progress")
-    job = run(jobs, "a.txt", "1\n")
-    git(jobs.repo, "switch", "main")
-    (note,) = applied(jobs, job, squash=True).notes
-    assert note.endswith("1 other commit (“Work in progress”), in draft.txt")
 
 
 def test_a_partial_clone_that_lacks_the_base_is_refused(jobs, tmp_path):
@@ -345,10 +338,13 @@ def test_a_job_alone_is_checked_as_it_is_committed_and_the_other_job_is_kept(job
         checked.append(texts_of(root, commit_id))
         return CommandOutcome(CheckOutcome.PASSED)
 
-    with pytest.raises(BadInput, match="alone does not pass the check: no a"):
-        pending.apply_alone(lambda *_: CommandOutcome(CheckOutcome.FAILED, cause="no a"))
+    def failing(spec, root, commit_id):
+        return CommandOutcome(CheckOutcome.PASSED if commit_id == head else CheckOutcome.FAILED, cause="no a")
+
+    with pytest.raises(BadInput, match="alone would make main fail the check: no a"):
+        pending.apply_alone(ApplyOptions(ApplyCheck(failing)))
     assert (git(repo, "rev-parse", "HEAD"), git(repo, "status", "--porcelain")) == (head, "")
-    pending.apply_alone(passing)
+    pending.apply_alone(ApplyOptions(ApplyCheck(passing)))
     assert checked == [texts_of(repo, "main")] == [{**FILES, "c.txt": "3\n", "mine.txt": "mine\n"}]
     assert applied(jobs, job).outcome is ApplyOutcome.ALREADY_APPLIED
     applied(jobs, other)
@@ -380,9 +376,7 @@ def test_undone_work_is_taken_out_of_the_branch_that_has_it(jobs, how, by, has_l
     if how == "by hand":
         commit(repo, {"a.txt": b"1\n"})
     elif how == "alone":
-        assert (
-            "nothing has tested it" in jobs.wait(prepare_apply(jobs.fleet, job)).apply_alone(None).notes[-1]
-        )
+        assert "nothing has tested it" in jobs.wait(prepare_apply(jobs.fleet, job)).apply_alone().notes[-1]
     else:
         applied(jobs, job, squash=how == "squash")
     commit(repo, {"mine.txt": b"mine\n"})

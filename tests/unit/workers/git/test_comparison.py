@@ -86,6 +86,16 @@ def test_an_undo_is_pending_although_the_branch_has_edited_its_file(repo, was_sq
     assert "t4" in compare(repo).pending_tasks
 
 
+@pytest.mark.parametrize("is_in_squash", [False, True])
+def test_a_follow_up_that_restores_lines_is_applied_only_if_the_squash_has_it(repo, is_in_squash):
+    git(repo, "switch", "result")
+    land(repo, 4, {"src/new.txt": None})
+    git(repo, "switch", "main")
+    git(repo, "merge", "--squash", "result" if is_in_squash else "result~1")
+    commit(repo, {}, "Reworded")
+    assert compare(repo).pending_tasks == (set() if is_in_squash else {"t4"})
+
+
 def test_only_the_goal_with_the_same_lines_conflicts(repo):
     commit(repo, {"shared.txt": lines(i="mine")})
     compared = compare(repo)

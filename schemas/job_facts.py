@@ -352,6 +352,14 @@ class WorkPaused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The length of the pause from now on. If the wait lasts longer, the worker reports it again."""
 
 
+class TaskDropped(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TaskDropped"):
+    """A user gives up a stopped or failed task, also after its job has ended."""
+
+    task_id: str
+    round: int
+    by: str
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -371,6 +379,7 @@ FactPayload = (
     | Heartbeat
     | FleetPaused
     | WorkPaused
+    | TaskDropped
 )
 
 

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
@@ -49,6 +51,10 @@ class Leftovers:
             return with_free_choice(
                 job, replace(spec, retry=replace(spec.retry, job=job.job_id, rules=job.rule_texts))
             )
+        units = [unit for unit in units if not self._is_dropped(unit)]
+        if not units:
+            remedy = "To continue one of them all the same: convoy retry GOAL"
+            raise BadInput("job", f"all goals of {job.job_id[:SHORT_ID]} were dropped", remedy)
         unfinished = [unit for unit in units if not self._is_finished(unit)]
         tasks: list[TaskSpec] = []
         retried: list[RetriedTask] = []
@@ -66,6 +72,9 @@ class Leftovers:
         # Landed edits can be reviewed, checked and published only in the workspace that holds them.
         has_landed_work = not unfinished or any(task.changed for task in retried)
         return spec if has_landed_work else with_free_choice(job, spec)
+
+    def _is_dropped(self, unit: Unit) -> bool:
+        return any(self.job.tasks[task_id].is_dropped for task_id in _first_tasks(unit))
 
     def _is_finished(self, unit: Unit) -> bool:
         if not unit.path:

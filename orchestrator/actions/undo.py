@@ -23,6 +23,13 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+from codeconvoy.orchestrator.actions.cancel import write_fact
+from codeconvoy.orchestrator.views.lookup import latest_task
+from codeconvoy.orchestrator.views.titles import goal_id
+from codeconvoy.schemas.job_facts import TaskDropped
+
+DROP_SECONDS = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,20 +42,62 @@ class Undone:
     published: str
     """Where the result is, or why it is not published."""
     job: JobState
+    is_reverted: bool = True
+    """False if a stopped goal was dropped that had no change to take back."""
 
 
 async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskState | None = None) -> Undone:
     """Take a job's changes of these files back, of all files if none are named.
 
-    With a task's `state`, only those of its goal, and the rest of the job may still be running.
+    With a task's `state`, only those of its goal, and the rest of the job may still be running. A goal that
+    has stopped is also dropped, unless files are named.
 
     Raises:
         BadInput: the work has not ended, has not changed one of the files, or can't be taken back.
         Unavailable: no git worker has answered in time.
     """
-    tasks: tuple[str, ...] = ()
-    if state is not None:
-        job, tasks = await _landed_tasks(fleet, job, state)
+    if state is None:
+        return await _revert(fleet, job, paths)
+    changes = await read_goal_changes(fleet, job, state)
+    short = goal_id(state.task)[:SHORT_ID]
+    last_job, last = latest_task(await fleet.jobs().jobs(), state.task.task_id)
+    members = [member for member in last_job.tasks.values() if member.unit == last.unit]
+    if any(member.status.is_open for member in (*changes.goal, *members)):
+        reason = f"the goal of {short} is still in progress"
+        raise BadInput("TASK", reason, f"Stop it first: convoy cancel {short}")
+    unfinished = [member for member in members if member.status.is_unfinished and not paths]
+    if changes.own:
+        job_ids = {member.task.job_id for member in changes.goal}
+        owner = [member for member in changes.jobs if member.job_id in job_ids][-1]
+        tasks = tuple(dict.fromkeys(change.task_id for change in changes.own))
+        undone = await _revert(fleet, owner, paths, tasks)
+    elif unfinished:
+        summary = f"Dropped goal {short}. To continue it after all: convoy retry {short}"
+        undone = Undone(last_job.change, summary, "", last_job, is_reverted=False)
+    else:
+        raise BadInput("TASK", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
+    await _drop(fleet, last_job, unfinished)
+    return undone
+
+
+async def _drop(fleet: Fleet, job: JobState, states: Sequence[TaskState]) -> None:
+    """Mark tasks as given up, and wait until the next command would see that."""
+    for state in states:
+        task = state.task
+        fact = TaskDropped(task_id=task.task_id, round=task.round, by=user_name())
+        await write_fact(fleet, job.job_id, fact, f"{task.task_id}/{task.round}")
+
+    async def marked_job() -> JobState | None:
+        now = await fleet.jobs().job(job.job_id) or job
+        return now if all(now.tasks[state.task.task_id].is_dropped for state in states) else None
+
+    if await wait_for(marked_job, DROP_SECONDS) is None:
+        reason = f"it has not shown the goal as dropped within {DROP_SECONDS:.0f} s"
+        raise Unavailable("projection", reason, "See `convoy status`, and check that `convoy projector` runs")
+
+
+async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tuple[str, ...] = ()) -> Undone:
+    """Take back the changes of these tasks, or else of the whole job."""
     if job.spec is None or not (job.ended or tasks):
         raise BadInput(
             "job", f"{job.job_id} is {job.status}", "Wait for its end, or `convoy cancel` it first"
@@ -96,20 +145,6 @@ async def _relatives_with_changes(fleet: Fleet, job: JobState) -> list[str]:
     views = await read_job_views(fleet, (await read_job_changes(fleet, job)).jobs)
     kept = (view.job for view in views if view.job.tally.changes and view.status != UNDONE)
     return [other.job_id[:SHORT_ID] for other in kept if other.job_id != job.job_id]
-
-
-async def _landed_tasks(fleet: Fleet, job: JobState, state: TaskState) -> tuple[JobState, tuple[str, ...]]:
-    """Return the last job of a goal, and the ids of the tasks that have landed changes for it."""
-    changes, short = await read_goal_changes(fleet, job, state), state.task.task_id[:SHORT_ID]
-    if any(member.status.is_open for member in changes.goal):
-        raise BadInput(
-            "TASK", f"the goal of {short} is still in progress", f"Stop it first: convoy cancel {short}"
-        )
-    if not changes.own:
-        raise BadInput("TASK", f"nothing of {short} has landed", "`convoy apply` brings nothing of it anyway")
-    job_ids = {member.task.job_id for member in changes.goal}
-    last = [member for member in changes.jobs if member.job_id in job_ids][-1]
-    return last, tuple(dict.fromkeys(change.task_id for change in changes.own))
 
 
 def _check_changed(work: RevertWork, changes: Sequence[Change]) -> None:

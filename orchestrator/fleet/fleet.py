@@ -38,7 +38,7 @@ from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 if TYPE_CHECKING:
     from codeconvoy.workers.git.file_reader import FileReader
 
-STATES_VERSION = 17
+STATES_VERSION = 18
 """The version of the folds' rules and of the layout of their states. A process loads no state of another
 version: it folds the log again, without output. The states of other versions can be deleted from Redis."""
 

@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.campaign import campaign_of
 from codeconvoy.orchestrator.views.conflicts import OpenConflict, awaits_resolution, conflict_of
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
-from codeconvoy.orchestrator.views.left_work import may_have_draft
+from codeconvoy.orchestrator.views.left_work import has_work_left, may_have_draft
 from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.campaign.progress import Pilot
@@ -56,7 +56,7 @@ async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]
     failed = [
         state
         for state in states
-        if state.status is TaskStatus.FAILED and not (state.open_question or state.author)
+        if state.status is TaskStatus.FAILED and not (state.open_question or state.author or state.is_dropped)
     ]
     if campaign := campaign_of(job):  # it hands the problems of a failed task out again, or reports them
         failed = []
@@ -71,6 +71,6 @@ async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]
         conflicts=[conflict_of(job, state) for state in states if awaits_resolution(state)],
         failed=[*checked, *failed[4 * MAX_FAILED :]],
         rescuable={state.task.task_id for state in checked if may_have_draft(fleet, state)},
-        is_stranded=job.ended and not (is_settled or has_failures),
+        is_stranded=job.ended and has_work_left(job) and not (is_settled or has_failures),
         has_pilot=campaign is not None and campaign.pilot is Pilot.WAITING,
     )

@@ -3,6 +3,7 @@
 In a job on files, each file is a goal.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -12,7 +13,7 @@ from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.agent_phrases import describe_answer, describe_step
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import first_line, short_goal
+from codeconvoy.orchestrator.views.titles import first_line, goal_id, short_goal
 from codeconvoy.orchestrator.views.undone import PARTLY_UNDONE, UNDONE
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
 from codeconvoy.schemas.events import Strategy
@@ -56,6 +57,43 @@ class GoalState(StrEnum):
         return self in (GoalState.LANDED, GoalState.DONE)
 
 
+class ResultState(StrEnum):
+    """What a goal means for the user's branch. The order is that of urgency."""
+
+    NEEDS_YOU = "needs_you"
+    CONFLICTS = "conflicts"
+    """Its changes conflict with the user's branch."""
+    STOPPED = "stopped"
+    """It has failed, was stopped, or is kept off the result branch."""
+    WORKING = "working"
+    READY = "ready"
+    """Its changes are in the result, and the user's branch lacks them."""
+    APPLIED = "applied"
+    DONE = "done"
+    """It has succeeded without changing a file."""
+    DROPPED = "dropped"
+    """The user has undone it, given it up, or deleted its result branch."""
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the user still has to wait for the goal, or to do something about it."""
+        return self not in (ResultState.APPLIED, ResultState.DONE, ResultState.DROPPED)
+
+    @property
+    def label(self) -> str:
+        return "in conflict" if self is ResultState.CONFLICTS else self.replace("_", " ")
+
+
+_RESULT_STATES = {
+    GoalState.NEEDS_YOU: ResultState.NEEDS_YOU,
+    GoalState.FAILED: ResultState.STOPPED,
+    GoalState.STOPPED: ResultState.STOPPED,
+    GoalState.UNDONE: ResultState.DROPPED,
+    GoalState.LANDED: ResultState.READY,
+    GoalState.DONE: ResultState.DONE,
+}
+
+
 @dataclass(frozen=True, slots=True)
 class GoalView:
     """A goal at one moment. Its texts are one line each, and are not escaped."""
@@ -63,7 +101,7 @@ class GoalView:
     title: str
     state: GoalState
     reason: str
-    """A phrase that includes the state, such as `landed, 2 files` or `sent back: test_tax fails`."""
+    """A phrase for programs that includes the state, such as `landed, 2 files`. People get `phrase`."""
     role: str = ""
     """The role of its first author."""
     authors: Sequence[TaskView] = ()
@@ -72,10 +110,31 @@ class GoalView:
     """The tasks that review, test or revert the authors' work, oldest first."""
     detail: str = ""
     """The `reason` without the state, for a place that shows the state by itself."""
+    standing: tuple[ResultState, str] | None = None
+    """The `result` and the `phrase`, if the user's branch or a decision of the user has overtaken `state`."""
+
+    @property
+    def result(self) -> ResultState:
+        return self.standing[0] if self.standing else _RESULT_STATES.get(self.state, ResultState.WORKING)
+
+    @property
+    def phrase(self) -> str:
+        """The state in words for people, such as `ready, 2 files` or `sent back: test_tax fails`."""
+        if self.standing is not None:
+            return self.standing[1]
+        return f"{ResultState.READY}, {self.detail}" if self.state is GoalState.LANDED else self.reason
+
+    def standing_as(self, result: ResultState, phrase: str = "") -> "GoalView":
+        return replace(self, standing=(result, phrase or result.label))
+
+    @property
+    def goal_id(self) -> str:
+        """The id that is printed, and that stays the same in later jobs; empty if there is no task yet."""
+        return goal_id(self.authors[0].state.task) if self.authors else ""
 
     @property
     def task_id(self) -> str:
-        """The task that commands such as `convoy tell` take for this goal; empty if there is none yet."""
+        """The goal's task in this job; empty if there is none yet."""
         return self.authors[0].state.task.task_id if self.authors else ""
 
     @property
@@ -122,7 +181,27 @@ def goals_of(view: JobView) -> list[GoalView]:
     for task in view.tasks:
         of_unit.setdefault(task.state.unit, []).append(task)
     goals = (_goal(unit, of_unit.get(unit_id, [])) for unit_id, unit in job.units.items())
-    return [_after_undo(goal) for goal in goals]
+    return [_after_drop(_after_undo(goal)) for goal in goals]
+
+
+def progress(goals: Sequence[GoalView]) -> str:
+    """Count goals, such as `2 of 5 ready, 1 applied`. Every front end counts by this function."""
+    counts = Counter(goal.result for goal in goals)
+    dropped = counts.pop(ResultState.DROPPED, 0)
+    if not counts:
+        return f"{dropped} dropped" if dropped else ""
+    reached = [state for state in (ResultState.READY, ResultState.APPLIED, ResultState.DONE) if counts[state]]
+    first = reached[0] if reached else ResultState.READY
+    others = [state for state in (*reached[1:], ResultState.CONFLICTS) if counts[state]]
+    parts = [f"{counts[state]} {state.label}" for state in others]
+    return ", ".join((f"{counts[first]} of {counts.total()} {first.label}", *parts))
+
+
+def _after_drop(goal: GoalView) -> GoalView:
+    is_given_up = any(task.state.is_dropped for task in (*goal.authors, *goal.helpers))
+    if is_given_up and goal.result is ResultState.STOPPED:
+        return goal.standing_as(ResultState.DROPPED)
+    return goal
 
 
 def _after_undo(goal: GoalView) -> GoalView:

@@ -18,7 +18,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.orchestrator.views.left_work import has_work_left
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
@@ -77,7 +77,7 @@ class JobChanges:
         """The reasons why the branch lacks a part of what the job was asked for."""
         job, short = self.latest, self.latest.job_id[:SHORT_ID]
         if not job.ended:
-            return [f"Job {short} is still {job.status}, so more may land"]
+            return [f"Job {short} is still {job.status}, so more may follow"]
         unfinished = ((job.job_id[:SHORT_ID], job.status) for job in self._unfinished())
         notes = [
             f"Job {job_id} has not finished its work ({end}): convoy retry {job_id}"
@@ -100,7 +100,7 @@ class JobChanges:
                 for task_id in unit.authors
             )
             has_rest = job is self.latest or any(latest[task_id][0] is job for task_id in authors)
-            if has_rest and job.status is not JobStatus.SUCCEEDED and job.job_id not in retried:
+            if has_rest and has_work_left(job) and job.job_id not in retried:
                 yield job
 
 

@@ -19,14 +19,21 @@ DRAFT_SECONDS = 30.0
 """The time limit for stopped agents to store their drafts, and for reading them."""
 
 
+def has_work_left(job: JobState) -> bool:
+    """Return whether a retry of an ended job would do something that the user has not given up."""
+    is_campaign = job.spec is not None and bool(job.spec.until)  # its failed tasks' problems went to others
+    unfinished = {unit.unit_id for unit in job.units.values() if unit.stage is not Stage.DONE}
+    if is_campaign or not unfinished:
+        return job.status is not JobStatus.SUCCEEDED
+    return bool(unfinished - {state.unit for state in job.tasks.values() if state.is_dropped})
+
+
 def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
     """Yield a label and a command for each way to go on with an ended job as a whole."""
     if not job.ended or job.spec is None or job.refusal is not None:
         return
     short = job.job_id[:SHORT_ID]
-    # The problems of a campaign's failed tasks have gone to others.
-    has_failures = not job.spec.until and any(unit.stage is not Stage.DONE for unit in job.units.values())
-    if job.status is not JobStatus.SUCCEEDED or has_failures:
+    if has_work_left(job):
         budget = " --budget DOLLARS" if job.status is JobStatus.BUDGET_EXHAUSTED else ""
         yield "continue", f"convoy retry {short}{budget}"
     publishing = [state for state in job.tasks.values() if kind_of(state.task.work).result is Published]
@@ -51,6 +58,7 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
         state
         for state in job.tasks.values()
         if may_have_draft(fleet, state)
+        and not state.is_dropped
         and not (state.is_blocked or state.queued)  # the gate's summary names the queued ones
     ]
     commands: list[tuple[TaskState, str]] = []

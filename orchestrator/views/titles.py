@@ -43,6 +43,11 @@ def reason_of(job: JobState) -> str:
     return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, job.reason)
 
 
+def goal_id(task: Task) -> str:
+    """Return the id that a task's goal keeps through retries, follow-ups and updates: its first task's."""
+    return task.continues[-1] if task.continues else task.task_id
+
+
 def label_of(state: TaskState) -> str:
     return f"[{state.name}] {subject_of(state.task)}" if state.name else subject_of(state.task)
 

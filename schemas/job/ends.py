@@ -112,8 +112,7 @@ def _outcome(step: Step) -> tuple[JobStatus, str]:
     units = list(step.units.values())
     failed = [unit for unit in units if unit.stage is Stage.FAILED]
     done = len(units) - len(failed)
-    what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
-    parts = [f"{done} of {len(units)} {what} done"]
+    parts = [count_of_done(units)]
     if failed:
         started = [unit for unit in failed if not _was_skipped(step, unit)]
         if skipped := len(failed) - len(started):
@@ -130,6 +129,13 @@ def _outcome(step: Step) -> tuple[JobStatus, str]:
     has_question = any(state.question for state in step.tasks.values())
     some = done > 0 or has_question or any(_left_changes(step, unit) for unit in failed)
     return (JobStatus.PARTIAL if some else JobStatus.FAILED), "; ".join(parts)
+
+
+def count_of_done(units: Sequence[Unit]) -> str:
+    """Return the count with which the reason begins if the units decide how a job ends."""
+    done = [unit for unit in units if unit.stage is not Stage.FAILED]
+    what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
+    return f"{len(done)} of {len(units)} {what} done"
 
 
 def _was_skipped(step: Step, unit: Unit) -> bool:

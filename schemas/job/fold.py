@@ -29,7 +29,7 @@ from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.rounds import on_answered
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Command, Step
-from codeconvoy.schemas.job.stopping import count_call, stop_costly_rounds, stop_if_over_limit
+from codeconvoy.schemas.job.stopping import count_call, on_dropped, stop_costly_rounds, stop_if_over_limit
 from codeconvoy.schemas.job.submission_replies import on_submission, reply
 from codeconvoy.schemas.job.talk import deliver_messages, give_up_questions
 from codeconvoy.schemas.job.task_commands import on_command
@@ -53,6 +53,7 @@ from codeconvoy.schemas.job_facts import (
     RoundAnswered,
     TaskDelayed,
     TaskDispatched,
+    TaskDropped,
     TaskRestored,
     WorkPaused,
 )
@@ -85,6 +86,8 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     if isinstance(payload, CallBegun | CallEnded):
         if job.spec is not None:
             _on_call(step, payload, fact.timestamp)
+    elif isinstance(payload, TaskDropped):
+        on_dropped(step, payload)
     elif isinstance(payload, JobSubmitted):
         on_submission(step, payload)
         if job.spec is None and not job.ended:

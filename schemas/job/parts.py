@@ -221,6 +221,8 @@ class TaskControl(Part, frozen=True, kw_only=True):
     """The cost of its calls since it was last continued, if the job limits that."""
     escalated_from: str = ""
     """The role that has failed at the task."""
+    dropped_round: int | None = None
+    """The round after which a user has given the task up."""
 
 
 class ExtraRounds(Part, frozen=True, kw_only=True):

@@ -70,6 +70,11 @@ class TaskStatus(StrEnum):
         """Whether the answer to its round is still to come."""
         return self not in _OVER
 
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether the task has ended without being done."""
+        return self in _OVER and self is not TaskStatus.DONE
+
 
 class TaskEvent(StrEnum):
     """An event that changes the status of a task. The value labels its arrows in the manual."""
@@ -227,6 +232,11 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     def is_stopped(self) -> bool:
         """Whether a person or the limit of cost has stopped the task. Its round may still be open."""
         return bool(self.control.stop_reason)
+
+    @property
+    def is_dropped(self) -> bool:
+        """Whether a user has given up the unfinished task, and has not continued it since."""
+        return self.status.is_unfinished and self.control.dropped_round == self.task.round
 
     @property
     def needs(self) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import JobStatus, StopRequested
+from codeconvoy.schemas.job_facts import JobStatus, StopRequested, TaskDropped
 
 _NOT_DISPATCHED = (TaskStatus.WAITING, TaskStatus.HELD, TaskStatus.ASKING)
 """No worker and no person has the open round of such a task, so it needs no void."""
@@ -75,6 +75,13 @@ def end_stopped(step: Step, state: TaskState) -> None:
         step.ends(JobStatus.FAILED, reason)
     advance_held(step, state.author)
     advance(step, state.unit)
+
+
+def on_dropped(step: Step, fact: TaskDropped) -> None:
+    """Mark a task as given up. No rule of the fold reads the mark: views and retries do."""
+    state = step.tasks.get(fact.task_id)
+    if state is not None and state.status.is_unfinished and state.task.round == fact.round:
+        step.put_task(replace(state, control=state.control.updated(dropped_round=fact.round)))
 
 
 # The limit of cost --------------------------------------------------------------------------------

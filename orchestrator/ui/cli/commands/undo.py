@@ -29,10 +29,11 @@ def undo_job(
     ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Take back the changes of a job, or of one of its goals.
+    """Take back the changes of a job, or drop one of its goals.
 
     The changes of other jobs and goals stay. The result passes the gate, and is published to the result
     branch. If you have already applied the work, you are asked at a terminal whether to revert it there too.
+    A stopped goal that you drop is left out of `convoy status`, and of a retry of its job.
 
     ```sh
     convoy undo
@@ -44,12 +45,17 @@ def undo_job(
 
     async def work(fleet: Fleet) -> tuple[Undone, PendingApply | None]:
         undone = await control.steering(fleet).undo(job, files or ())
+        if not undone.is_reverted:
+            return undone, None
         return undone, await find_applied_work(fleet, undone.job, Path.cwd())
 
     done, pending = with_fleet(work, writes=True)
     if output is Output.JSON:
         values = {"change": done.change, "summary": done.summary, "published": done.published}
         print_json({**values, "still_on": pending.branch if pending else ""})
+        return
+    if not done.is_reverted:
+        stdout().print(done.summary, soft_wrap=True)
         return
     stdout().print(plain(f"change {done.change}: {done.summary}"))
     stdout().print(plain(done.published), soft_wrap=True)

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.schemas.errors import BadInput
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.undone import rescue_id
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.findings import count_silenced
 from codeconvoy.schemas.job.campaign.memory import with_memory

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
 
+from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.own_rounds import run_task
 from codeconvoy.orchestrator.actions.publish import publish
 from codeconvoy.orchestrator.fleet.client_records import user_name
@@ -12,11 +13,14 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.job_result import read_goal_changes, read_job_changes
 from codeconvoy.orchestrator.views.job_view import read_job_views
+from codeconvoy.orchestrator.views.lookup import latest_task
+from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_facts import TaskDropped
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
@@ -24,10 +28,6 @@ from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.proposal_writer import wait_for
-from codeconvoy.orchestrator.actions.cancel import write_fact
-from codeconvoy.orchestrator.views.lookup import latest_task
-from codeconvoy.orchestrator.views.titles import goal_id
-from codeconvoy.schemas.job_facts import TaskDropped
 
 DROP_SECONDS = 30.0
 

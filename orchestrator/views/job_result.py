@@ -12,13 +12,13 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.drafts import DraftDiff
 from codeconvoy.orchestrator.views.history.history import writers_of
+from codeconvoy.orchestrator.views.left_work import has_work_left
 from codeconvoy.orchestrator.views.lookup import latest_retry, latest_tasks, related_jobs
 from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.orchestrator.views.left_work import has_work_left
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView

@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
@@ -49,15 +50,19 @@ async def find_task(
 ) -> tuple[JobState, TaskState]:
     """Return the task whose id begins with `prefix`, and its job.
 
-    Without a prefix, it is the only task of the latest job that fits `default`.
+    Without a prefix, it is the only task that fits `default` in the latest of `default_jobs` that has any.
 
     Raises:
         BadInput: there is none, or there are several.
     """
     if prefix is not None:
         return task_in(await projection.jobs(), prefix)
-    job = await find_job(projection, None)
-    candidates = [state for state in job.tasks.values() if default.fits(state)]
+    jobs = await default_jobs(projection)
+    latest = latest_tasks(jobs)
+    for job in jobs:
+        current = (state for task_id, state in job.tasks.items() if latest[task_id][1] is state)
+        if candidates := [state for state in current if default.fits(state) and not state.is_dropped]:
+            break
     if len(candidates) == 1:
         return job, candidates[0]
     names = ", ".join(
@@ -225,8 +230,25 @@ async def find_job_or_task(
     return await find_job(projection, wanted), None
 
 
+async def default_jobs(projection: Jobs) -> Sequence[JobState]:
+    """Return the jobs that a command without an id may mean, the latest first.
+
+    Those are the jobs for the branch that is checked out in the working directory, or else the latest job.
+
+    Raises:
+        BadInput: there is no job yet.
+    """
+    if not (jobs := await projection.jobs()):
+        raise BadInput("job", "there is no job yet", _SEE_JOBS)
+    if len(jobs) == 1:
+        return jobs
+    from codeconvoy.orchestrator.views.user_branch import jobs_of_current_branch  # libgit2 is slow to load
+
+    return await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd()) or jobs[:1]
+
+
 async def find_job(projection: Jobs, wanted: str | None) -> JobState:
-    """Return the only job whose id begins with `wanted`; the latest job for None.
+    """Return the only job whose id begins with `wanted`; for None, the first of `default_jobs`.
 
     One that was submitted a moment ago may not have reached the projection: a whole id is waited for.
 
@@ -234,10 +256,7 @@ async def find_job(projection: Jobs, wanted: str | None) -> JobState:
         BadInput: there is none, or there are several.
     """
     if wanted is None:
-        latest = await projection.jobs()
-        if not latest:
-            raise BadInput("job", "there is no job yet", _SEE_JOBS)
-        return latest[0]
+        return (await default_jobs(projection))[0]
     if not wanted.strip():
         raise BadInput("job", "it is empty", JOB_ID_REMEDY)
     clock = asyncio.get_running_loop().time

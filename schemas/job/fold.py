@@ -84,8 +84,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     # Facts that come after the end count, but the time of the end stays.
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
     if isinstance(payload, CallBegun | CallEnded):
-        if job.spec is not None:
-            _on_call(step, payload, fact.timestamp)
+        _on_call(step, payload, fact.timestamp)
     elif isinstance(payload, TaskDropped):
         on_dropped(step, payload)
     elif isinstance(payload, JobSubmitted):
@@ -151,6 +150,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
 
 def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:
     """Count what a model call costs, also if that is known only after the job's end."""
+    if step.job.spec is None:
+        return
     ledger = step.job.ledger
     if isinstance(fact, CallBegun):
         begun = budget.began(ledger, fact.call_id, fact.worst, timestamp, fact.task_id, fact.estimate)

@@ -29,12 +29,12 @@ class DailyJobs:
 
     def __init__(self, repo: Path, runner: asyncio.Runner) -> None:
         self.repo, self.wait = repo, runner.run
-        self.fleet = MemoryFleet({"writer": self._write}, repo.parent / "cache")
+        self.fleet = MemoryFleet({"writer": lambda context: self.write(context)}, repo.parent / "cache")
         self.seen: list[dict[str, str]] = []
         """The files that each run of the agent was shown."""
         self._submitted = 0
 
-    def _write(self, context: Context) -> Edits:
+    def write(self, context: Context) -> Edits:
         files = (context.file, *context.others)
         self.seen.append({file.path: file.content.decode() for file in files if file.content is not None})
         return Edits((FileEdit(context.task.path, context.task.goal.encode()),))

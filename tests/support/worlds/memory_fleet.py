@@ -124,6 +124,9 @@ class MemoryFleet:
 
         return {name: Role(name, kind(name), name, "test") for name in self.agents}
 
+    def now(self) -> int:
+        return now_ms()
+
     def store(self, name: str) -> MemoryStore:
         return self.stores.setdefault(name, MemoryStore())
 

@@ -1,0 +1,277 @@
+"""The one result of each of the user's branches: its goals, and the command that comes next.
+
+`convoy status`, `jobs`, `diff`, the review, the board and MCP all show this view.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import zip_longest
+from pathlib import Path
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.goals import GoalView, ResultState, goals_of, progress
+from codeconvoy.orchestrator.views.job_result import JobChanges, read_job_changes
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
+from codeconvoy.orchestrator.views.left_work import has_work_left
+from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.result_goals import InboxGoal, WorkspaceResult, follow_goals
+from codeconvoy.orchestrator.views.titles import first_line, goal_id, reason_of
+from codeconvoy.orchestrator.views.undone import UNDONE, undone_files
+from codeconvoy.orchestrator.views.user_branch import UserBranch, UserRepository, repository_around
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.results import PullRequestLink
+
+__all__ = ["Inbox", "InboxGoal", "ResultState", "read_inbox", "read_inboxes", "read_result_changes"]
+
+
+@dataclass(frozen=True)
+class Inbox:
+    """The result of one branch at one moment. Its texts are not escaped."""
+
+    repository: str
+    branch: str
+    is_current: bool
+    """The branch is checked out where the user is, so commands without an id mean this result."""
+    is_local: bool
+    views: Sequence[JobView]
+    """All jobs for the branch, oldest first."""
+    history: Sequence[InboxGoal]
+    """All goals of these jobs."""
+    workspaces: Mapping[str, WorkspaceResult]
+
+    @property
+    def job(self) -> JobState:
+        """The latest job."""
+        return self.views[-1].job
+
+    @cached_property
+    def goals(self) -> Sequence[InboxGoal]:
+        """The goals that are pending, and the others that have shared the latest workspace."""
+        latest = self.job.spec.workspace if self.job.spec else ""
+
+        def is_recent(goal: InboxGoal) -> bool:
+            return goal.workspace == latest or goal.job is self.job
+
+        return [
+            goal for goal in self.history if goal.state.is_pending or goal.awaits_apply or is_recent(goal)
+        ]
+
+    @property
+    def kept_goals(self) -> list[InboxGoal]:
+        """The goals to show: those that the user has dropped are not advertised."""
+        return [goal for goal in self.goals if goal.state is not ResultState.DROPPED]
+
+    @property
+    def progress(self) -> str:
+        return progress([goal.view for goal in self.goals])
+
+    @property
+    def is_pending(self) -> bool:
+        return bool(self.next_command or self._to_apply)
+
+    def goals_in(self, view: JobView) -> list[GoalView]:
+        """Return the goals of one job as they are now, after later jobs and on the user's branch."""
+        return self._goals_by_job.get(view.job.job_id) or goals_of(view)
+
+    @cached_property
+    def _goals_by_job(self) -> Mapping[str, list[GoalView]]:
+        by_job: dict[str, list[GoalView]] = {}
+        for goal in self.history:
+            for job in goal.jobs:
+                by_job.setdefault(job.job_id, []).append(goal.view)
+        return by_job
+
+    @property
+    def open_views(self) -> list[JobView]:
+        return [view for view in self.views if not view.job.ended]
+
+    @cached_property
+    def _to_apply(self) -> Sequence[InboxGoal]:
+        return [goal for goal in self.goals if goal.awaits_apply]
+
+    @cached_property
+    def result_job(self) -> JobState:
+        """The job that stands for the result: the latest one that is open or has work to apply."""
+        waiting = {goal.job.job_id for goal in self._to_apply}
+        jobs = [view.job for view in reversed(self.views)]
+        return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
+
+    @property
+    def _workspace(self) -> WorkspaceResult | None:
+        job = self.result_job
+        holders = (goal.workspace for goal in self._to_apply if goal.job is job)
+        return self.workspaces.get(next(holders, job.spec.workspace if job.spec else ""))
+
+    @property
+    def result_branch(self) -> str:
+        return self._workspace.view.base.branch if self._workspace else ""
+
+    @property
+    def pull_request(self) -> PullRequestLink | None:
+        published = self._workspace.view.published if self._workspace else None
+        link = published.pull_request if published else None
+        return link if link is not None and link.url else None
+
+    @cached_property
+    def problem(self) -> str:
+        """Why the latest job has not succeeded, if none of its goals shows that."""
+        view = self.views[-1]
+        job = view.job
+        if not job.ended or not has_work_left(job) or view.status == UNDONE:
+            return ""
+        goals = [goal for goal in self.goals if goal.job is job]
+        is_campaign = job.spec is not None and bool(job.spec.until)
+        if not is_campaign and not all(goal.view.state.is_done for goal in goals):
+            return ""
+        if goals and not is_campaign and not any(goal.state.is_pending for goal in goals):
+            return ""
+        return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job))}"
+
+    @cached_property
+    def next_command(self) -> str:
+        """The one command that takes the result a step further; empty if nothing is left to do."""
+        if command := self._request_command():
+            return command
+        if self.open_views:
+            return f"convoy watch {self.open_views[-1].job.job_id[:SHORT_ID]}"
+        stopped = [goal for goal in self.goals if goal.state is ResultState.STOPPED]
+        if self.problem or any(goal.job is self.job for goal in stopped):
+            return _continue_job(self.job)
+        # A goal that has stopped in an earlier job does not hold back the work that came after it.
+        if command := self._apply_command():
+            return command
+        return _continue_job(stopped[-1].job) if stopped else ""
+
+    def _request_command(self) -> str:
+        for goal in self.goals:
+            for task in goal.view.authors if goal.state is ResultState.NEEDS_YOU else ():
+                if task.state.open_question:
+                    return f'convoy answer {goal_id(task.state.task)[:SHORT_ID]} "…"'
+                if awaits_resolution(task.state):
+                    return f"convoy conflicts show {task.state.task.task_id[:SHORT_ID]}"
+        for view in self.open_views:
+            if view.decisions:
+                return f"convoy task show {view.decisions[0].task_id[:SHORT_ID]} --diff"
+            if view.job.campaign.pilot is Pilot.WAITING:
+                return f"convoy approve {view.job.job_id[:SHORT_ID]}"
+        return ""
+
+    def _apply_command(self) -> str:
+        if not self._to_apply:
+            return ""
+        short = self.result_job.job_id[:SHORT_ID]
+        if any(goal.state is ResultState.CONFLICTS for goal in self._to_apply):
+            return "convoy update" if self.is_current else f"convoy update {short}"
+        if self.pull_request is not None:  # it is merged on its forge
+            return ""
+        if not self.is_local:
+            return f"convoy diff {short}"
+        return "convoy apply" if self.is_current else f"convoy apply {short}"
+
+    def pending_jobs(self, workspace: str) -> list[JobState]:
+        """Return the jobs of a workspace that are open, or have worked on a goal that waits for `apply`."""
+        waiting = {job.job_id for goal in self._to_apply for job in goal.jobs}
+        jobs = (view.job for view in self.views if view.job.spec and view.job.spec.workspace == workspace)
+        return [job for job in jobs if job.job_id in waiting or not job.ended]
+
+
+def _continue_job(job: JobState) -> str:
+    """Return the command that continues an ended job. If it has finished, only its branch lacks something."""
+    return next(iter(JobView(job).next_commands.values()), f"convoy publish {job.job_id[:SHORT_ID]}")
+
+
+async def read_inbox(fleet: Fleet, directory: Path) -> Inbox | None:
+    """Return the result of the branch that is checked out in a directory; None if it has had no job."""
+    inboxes = await read_inboxes(fleet, await fleet.jobs().jobs(), directory)
+    return next((inbox for inbox in inboxes if inbox.is_current), None)
+
+
+async def read_inboxes(fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None) -> list[Inbox]:
+    """Return the results of the branches that some jobs work for. That of the first job comes first.
+
+    Args:
+        fleet: the connected fleet.
+        jobs: the jobs, the latest first.
+        directory: where the user is, if commands are typed there.
+    """
+    specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.plan_only]
+    workspaces = await _read_workspaces(fleet, {name for job, _ in specs for name in _workspace_names(job)})
+    repositories = {name: UserRepository(name) for name in {spec.repository for _, spec in specs}}
+    current = repository_around(directory).current_branch() if directory else None
+    by_branch: dict[UserBranch, list[JobView]] = {}
+    for job, spec in specs:
+        workspace = workspaces.get(spec.workspace) if job.imported else None
+        # A job that names its workspace keeps `HEAD` as its ref, and the workspace has the branch.
+        ref = workspace.view.base.ref if workspace and spec.ref == "HEAD" else spec.ref
+        view = await _read_view(fleet, job, workspace)
+        by_branch.setdefault(repositories[spec.repository].branch_of(ref), []).append(view)
+
+    return [
+        await asyncio.to_thread(_assemble, branch, views[::-1], workspaces, is_current=branch == current)
+        for branch, views in by_branch.items()
+    ]
+
+
+def _assemble(
+    branch: UserBranch, views: Sequence[JobView], known: Mapping[str, WorkspaceResult], *, is_current: bool
+) -> Inbox:
+    """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
+    repository = UserRepository(branch.repository)
+    names = dict.fromkeys(name for view in views for name in _workspace_names(view.job) if name in known)
+    next_bases = [known[name].view.base.commit for name in names][1:]
+    workspaces = {
+        name: replace(known[name], standing=repository.standing(branch, known[name].view, next_base))
+        for name, next_base in zip_longest(names, next_bases, fillvalue="")
+    }
+    history = follow_goals(views, workspaces, branch.name)
+    return Inbox(branch.repository, branch.name, is_current, repository.is_local, views, history, workspaces)
+
+
+def _workspace_names(job: JobState) -> list[str]:
+    """Return the workspaces that a job has worked in, the present one last."""
+    if job.spec is None or job.imported is None:
+        return []
+    earlier = dict.fromkeys(state.task.workspace for state in job.tasks.values() if state.unit)
+    return [*earlier, job.spec.workspace]
+
+
+async def _read_workspaces(fleet: Fleet, names: set[str]) -> Mapping[str, WorkspaceResult]:
+    reader = fleet.workspaces()
+    workspaces = {}
+    for name in names:
+        with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
+            if (view := await reader.view(name)) is not None:
+                workspaces[name] = WorkspaceResult(view, await reader.changes(name))
+    return workspaces
+
+
+async def _read_view(fleet: Fleet, job: JobState, workspace: WorkspaceResult | None) -> JobView:
+    if not job.ended:
+        with suppress(Unavailable):
+            return await read_job_view(fleet, job)
+    if workspace is None or not workspace.undoes:
+        return JobView(job)
+    return JobView(job, undone=undone_files(job, workspace.changes))
+
+
+async def read_result_changes(fleet: Fleet, directory: Path) -> JobChanges:
+    """Return what `diff` and `apply` mean without an id: the current branch's result, or else the latest job.
+
+    Raises:
+        BadInput: there is no job yet.
+        Unavailable: the projection is too far behind.
+    """
+    if (inbox := await read_inbox(fleet, directory)) is None:
+        return await read_job_changes(fleet, await find_job(fleet.jobs(), None))
+    changes = await read_job_changes(fleet, inbox.result_job)
+    if changes.workspace is None:
+        return changes
+    members = {job.job_id: job for job in (*inbox.pending_jobs(changes.workspace.name), *changes.jobs)}
+    return replace(changes, jobs=sorted(members.values(), key=lambda job: job.submitted_at))

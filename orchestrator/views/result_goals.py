@@ -1,0 +1,215 @@
+"""Follows each goal of a branch through its jobs, and decides what it means for the user now."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, goals_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
+from codeconvoy.orchestrator.views.user_branch import BranchStanding
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back, undone_by_path
+
+_PATHS_SHOWN = 2
+
+
+@dataclass(frozen=True)
+class WorkspaceResult:
+    """The changes of a workspace, and what the user's branch has of them."""
+
+    view: WorkspaceView
+    changes: Sequence[Change]
+    standing: BranchStanding = field(default_factory=BranchStanding)
+
+    @cached_property
+    def by_task(self) -> Mapping[str, Sequence[Change]]:
+        changes: dict[str, list[Change]] = {}
+        for change in self.changes:
+            if not change.commit:  # a person's commit is taken in under the id of the task that finds it
+                changes.setdefault(change.task_id, []).append(change)
+        return changes
+
+    @cached_property
+    def undoes(self) -> Sequence[Change]:
+        return [change for change in self.changes if is_undo(change)]
+
+    @cached_property
+    def _undone(self) -> Mapping[str, set[int]]:
+        return undone_by_path(self.changes)
+
+    def kept_paths(self, change: Change) -> set[str]:
+        return {file.path for file in change.files if change.number not in self._undone.get(file.path, ())}
+
+    def is_published(self, change: Change) -> bool:
+        return self.view.published is not None and change.number <= self.view.published.change
+
+
+@dataclass(frozen=True, slots=True)
+class InboxGoal:
+    """A goal of a branch, with its retries, follow-ups and updates."""
+
+    view: GoalView
+    """The goal in the last job that has worked on it, with its standing on the user's branch."""
+    jobs: Sequence[JobState]
+    """The jobs that have worked on it, oldest first."""
+    workspace: str
+    """The workspace that holds its changes, or else that of its last job."""
+    is_to_take_out: bool = False
+    """It was undone after it was applied, and the user's branch still has it."""
+
+    @property
+    def job(self) -> JobState:
+        return self.jobs[-1]
+
+    @property
+    def goal_id(self) -> str:
+        return self.view.goal_id
+
+    @property
+    def title(self) -> str:
+        return self.view.title
+
+    @property
+    def state(self) -> ResultState:
+        return self.view.result
+
+    @property
+    def detail(self) -> str:
+        return self.view.phrase
+
+    @property
+    def awaits_apply(self) -> bool:
+        return self.is_to_take_out or self.state in (ResultState.READY, ResultState.CONFLICTS)
+
+
+_Attempt = tuple[JobView, GoalView]
+
+
+def follow_goals(
+    views: Sequence[JobView], workspaces: Mapping[str, WorkspaceResult], branch: str
+) -> list[InboxGoal]:
+    """Return the goals of a branch's jobs, which are given oldest first."""
+    return [_settle(attempts, workspaces, branch) for attempts in _attempts_by_goal(views)]
+
+
+def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[_Attempt]]:
+    """Group the goals that have one id. A stopped goal that was started anew in the same words is one."""
+    groups: list[list[_Attempt]] = []
+    by_id: dict[str, list[_Attempt]] = {}
+    by_wording: dict[tuple[str, str], list[_Attempt]] = {}
+    for view in views:
+        for goal in goals_of(view):
+            if not goal.authors and view.job.ended:
+                continue
+            group = by_id.get(goal.goal_id)
+            if group is None:
+                group = by_wording.get(_wording(goal))
+                if group is None or not _has_stopped_before(group[-1], view):
+                    groups.append(group := [])
+            group.append((view, goal))
+            if goal.authors:
+                by_id[goal.goal_id] = group
+                by_wording[_wording(goal)] = group
+    return groups
+
+
+def _has_stopped_before(attempt: _Attempt, later: JobView) -> bool:
+    view, goal = attempt
+    return view is not later and goal.result is ResultState.STOPPED
+
+
+def _wording(goal: GoalView) -> tuple[str, str]:
+    return goal.title, goal.authors[0].state.task.goal if goal.authors else ""
+
+
+def _settle(
+    attempts: Sequence[_Attempt], workspaces: Mapping[str, WorkspaceResult], branch: str
+) -> InboxGoal:
+    view, goal = attempts[-1]
+    jobs = [attempt_view.job for attempt_view, _ in attempts]
+    workspace, changes = _last_changes(attempts, workspaces)
+    if goal.result is ResultState.STOPPED and not _is_rescued(goal, workspace):
+        goal = _without_remedy(view, goal)
+    elif workspace is not None and not goal.state.is_open:
+        if not any(map(workspace.kept_paths, changes)):
+            return _undone(goal, jobs, workspace, changes, branch)
+        if goal.result is not ResultState.DROPPED:
+            goal = _on_branch(view.job, goal, workspace, changes, branch)
+    own_workspace = view.job.spec.workspace if view.job.spec else ""
+    return InboxGoal(goal, jobs, workspace.view.name if workspace else own_workspace)
+
+
+def _last_changes(
+    attempts: Sequence[_Attempt], workspaces: Mapping[str, WorkspaceResult]
+) -> tuple[WorkspaceResult | None, Sequence[Change]]:
+    """Return the last workspace in which a goal has changes, and these. Earlier ones are superseded."""
+    tasks = [task.state.task for _, goal in attempts for task in (*goal.authors, *goal.helpers)]
+    names = [name for task in tasks for name in (task.task_id, rescue_id(task))]
+    for name in dict.fromkeys(task.workspace for task in reversed(tasks)):
+        if (workspace := workspaces.get(name)) is not None:
+            changes = [change for task_id in names for change in workspace.by_task.get(task_id, ())]
+            if changes:
+                return workspace, changes
+    return None, ()
+
+
+def _is_rescued(goal: GoalView, workspace: WorkspaceResult | None) -> bool:
+    return workspace is not None and any(
+        rescue_id(task.state.task) in workspace.by_task for task in goal.authors
+    )
+
+
+def _without_remedy(view: JobView, goal: GoalView) -> GoalView:
+    """Return a stopped goal as what it is if a retry is not what it needs."""
+    job = view.job
+    if view.status == UNDONE:
+        return goal.standing_as(ResultState.DROPPED, UNDONE)
+    if job.spec is not None and job.spec.until:  # a campaign hands the problems of a failed task out again
+        return goal.standing_as(ResultState.DROPPED, goal.phrase)
+    if any(task.state.open_question for task in goal.authors):
+        return goal.standing_as(ResultState.NEEDS_YOU, "needs an answer")
+    return goal
+
+
+def _undone(
+    goal: GoalView,
+    jobs: Sequence[JobState],
+    workspace: WorkspaceResult,
+    changes: Sequence[Change],
+    branch: str,
+) -> InboxGoal:
+    standing = workspace.standing
+    undoes = {undo.task_id for undo in workspace.undoes if any(takes_back(undo, own) for own in changes)}
+    is_applied = any(change.task_id in standing.applied for change in changes)
+    if is_applied and not undoes <= standing.applied and not standing.is_discarded:
+        goal = goal.standing_as(ResultState.APPLIED, f"undone, but still on {branch}")
+        return InboxGoal(goal, jobs, workspace.view.name, is_to_take_out=True)
+    return InboxGoal(goal.standing_as(ResultState.DROPPED, UNDONE), jobs, workspace.view.name)
+
+
+def _on_branch(
+    job: JobState, goal: GoalView, workspace: WorkspaceResult, changes: Sequence[Change], branch: str
+) -> GoalView:
+    standing = workspace.standing
+    kept = [change for change in changes if workspace.kept_paths(change)]
+    tasks = {change.task_id for change in kept}
+    if tasks <= standing.applied and all(map(workspace.is_published, kept)):
+        return goal.standing_as(ResultState.APPLIED)
+    if not all(map(workspace.is_published, kept)):
+        if job.ended:
+            return goal.standing_as(ResultState.STOPPED, "finished, but not on the result branch")
+    elif standing.is_discarded:
+        return goal.standing_as(ResultState.DROPPED, "removed with git")
+    paths = set().union(*map(workspace.kept_paths, kept))
+    if not tasks.isdisjoint(standing.conflicting):
+        files = first_names(
+            sorted(paths.intersection(standing.conflicts)) or standing.conflicts, _PATHS_SHOWN
+        )
+        return goal.standing_as(ResultState.CONFLICTS, f"conflicts with {branch} in {files}")
+    if goal.state is GoalState.LANDED:
+        return goal
+    return goal.standing_as(ResultState.READY, f"{ResultState.READY}, {counted(len(paths), 'file')}")

@@ -1,0 +1,146 @@
+"""The result of a branch, judged by what the user has done with plain git."""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from codeconvoy.orchestrator.actions import retry as retrying
+from codeconvoy.orchestrator.actions.retry import plan_retry, retry_task
+from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.views.inbox import Inbox, read_inbox, read_result_changes
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.lookup import find_job, find_task
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from codeconvoy.workers.agents.contract import Edits, FileEdit
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs
+
+
+@pytest.fixture
+def jobs(tmp_path: Path) -> Iterator[DailyJobs]:
+    repo = repository(tmp_path / "repo", {"a.txt": b"one\n", "b.txt": b"two\n"})
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with daily_jobs(repo) as running:
+        yield running
+
+
+def inbox_of(jobs: DailyJobs) -> Inbox:
+    jobs.wait(jobs.fleet.settle())
+    return jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+
+
+def states(jobs: DailyJobs) -> dict[str, str]:
+    return {goal.title: goal.state for goal in inbox_of(jobs).kept_goals}
+
+
+def drop(jobs: DailyJobs, title: str) -> None:
+    (goal,) = (goal for goal in inbox_of(jobs).goals if goal.title == title)
+    job, state = jobs.wait(find_task(jobs.fleet.jobs(), goal.goal_id))
+    jobs.wait(undo(jobs.fleet, job, (), state))
+
+
+@pytest.mark.parametrize("way", ["merge", "squash", "cherry-pick"])
+def test_the_goals_of_several_jobs_are_one_result_until_git_has_them(jobs, way):
+    jobs.run("a.txt", "1\n")
+    branch, _ = jobs.run("b.txt", "2\n")
+    assert states(jobs) == {"a.txt": "ready", "b.txt": "ready"}
+    assert inbox_of(jobs).next_command == "convoy apply"
+    assert len(jobs.wait(read_result_changes(jobs.fleet, jobs.repo)).own) == 2
+    commit(jobs.repo, {"mine.txt": b"mine\n"})
+    if way == "cherry-pick":
+        git(jobs.repo, "cherry-pick", f"{branch}~1")
+        assert inbox_of(jobs).progress == "1 of 2 ready, 1 applied"
+        git(jobs.repo, "cherry-pick", branch)
+    else:
+        git(jobs.repo, "merge", "--no-commit", "--squash" if way == "squash" else "--no-ff", branch)
+        git(jobs.repo, "commit", "-m", "In my own words")
+    assert states(jobs) == {"a.txt": "applied", "b.txt": "applied"}
+    assert inbox_of(jobs).next_command == ""
+    jobs.run("c.txt", "3\n")
+    inbox = inbox_of(jobs)
+    assert states(jobs) == {"c.txt": "ready"}
+    assert [goal.result for goal in inbox.goals_in(inbox.views[0])] == ["applied"]
+
+
+def test_only_the_goal_that_conflicts_with_a_commit_says_so(jobs):
+    jobs.run("a.txt", "1\n")
+    jobs.run("b.txt", "2\n")
+    commit(jobs.repo, {"b.txt": b"mine\n"})
+    inbox = inbox_of(jobs)
+    assert [goal.detail for goal in inbox.goals] == ["ready, 1 file", "conflicts with main in b.txt"]
+    assert inbox.next_command == "convoy update"
+
+
+def test_each_branch_has_its_own_result_and_a_deleted_one_is_not_advertised(jobs, monkeypatch):
+    monkeypatch.chdir(jobs.repo)
+    branch, _ = jobs.run("a.txt", "1\n")
+    git(jobs.repo, "switch", "-c", "feature")
+    assert inbox_of(jobs) is None
+    jobs.run("b.txt", "2\n")
+    assert states(jobs) == {"b.txt": "ready"}
+    git(jobs.repo, "switch", "main")
+    assert states(jobs) == {"a.txt": "ready"}
+    assert jobs.wait(find_job(jobs.fleet.jobs(), None)).published.branch == branch
+    git(jobs.repo, "branch", "-D", branch)
+    assert states(jobs) == {}
+    assert inbox_of(jobs).next_command == ""
+
+
+def test_an_undone_goal_is_shown_for_as_long_as_the_branch_has_it(jobs):
+    branch, _ = jobs.run("a.txt", "1\n")
+    git(jobs.repo, "merge", branch)
+    drop(jobs, "a.txt")
+    assert [goal.detail for goal in inbox_of(jobs).goals] == ["undone, but still on main"]
+    assert inbox_of(jobs).next_command == "convoy apply"
+    git(jobs.repo, "merge", branch)
+    assert states(jobs) == {}
+
+
+def run_with_failures(jobs: DailyJobs, failing: set[str]) -> JobState:
+    """Run a job on three files, whose agents fail while their files are in `failing`."""
+
+    def write(context):
+        if context.task.path in failing:
+            raise AgentError("it is too hard")
+        return Edits((FileEdit(context.task.path, b"new\n"),))
+
+    jobs.write = write
+    tasks = tuple(TaskSpec(role="writer", path=path, goal="Edit") for path in ("a.txt", "b.txt", "c.txt"))
+    pipeline = Pipeline(generate=(), review=(), test=())
+    spec = JobSpec(repository=str(jobs.repo), workspace="w", tasks=tasks, pipeline=pipeline)
+    return jobs.wait(jobs.fleet.do("first", spec))
+
+
+def test_a_dropped_goal_is_neither_advertised_nor_retried_with_its_job(jobs):
+    job = run_with_failures(jobs, {"b.txt", "c.txt"})
+    assert inbox_of(jobs).progress == "1 of 3 ready"
+    assert inbox_of(jobs).next_command == "convoy retry first"
+    drop(jobs, "b.txt")
+    assert states(jobs) == {"a.txt": "ready", "c.txt": "stopped"}
+    job = jobs.end_of(job.job_id)
+    assert [task.path for task in jobs.wait(plan_retry(jobs.fleet, job)).tasks] == ["c.txt"]
+    drop(jobs, "c.txt")
+    assert inbox_of(jobs).progress == "1 of 1 ready"
+    assert inbox_of(jobs).next_command == "convoy apply"
+    assert JobView(jobs.end_of(job.job_id)).next_commands == {}
+    assert jobs.wait(read_result_changes(jobs.fleet, jobs.repo)).notes == []
+    assert jobs.audit().clean
+
+
+def test_a_dropped_goal_comes_back_under_its_id_if_it_is_retried(jobs, monkeypatch):
+    monkeypatch.setattr(retrying, "forget_usage_limits", lambda redis, prefix: asyncio.sleep(0))
+    monkeypatch.setattr(type(jobs.fleet), "redis", None, raising=False)
+    monkeypatch.setattr(type(jobs.fleet), "redis_prefix", None, raising=False)
+    failing = {"b.txt"}
+    run_with_failures(jobs, failing)
+    ids = [goal.goal_id for goal in inbox_of(jobs).goals]
+    drop(jobs, "b.txt")
+    failing.clear()
+    jobs.wait(jobs.fleet.do("second", jobs.wait(retry_task(jobs.fleet, ids[1])).successor))
+    assert [goal.goal_id for goal in inbox_of(jobs).kept_goals] == ids
+    assert inbox_of(jobs).progress == "3 of 3 ready"

@@ -270,7 +270,7 @@ class PendingApply:
             if options.leaves_conflicts:
                 return ()
             reason = f"{what} conflicts with {self.branch} in {first_names(merge.conflicts, NAMED)}"
-            raise MergeRefused(self._short, reason, "To resolve it yourself, add --no-check")
+            raise MergeRefused(self._short, reason, "To resolve it yourself: convoy apply --no-check")
         if options.check is None:
             return ()
         verdict = options.check.judge(self.changes, self.target, merge.tree, what)

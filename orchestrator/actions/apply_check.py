@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
 """Runs the check of a job on a commit of a repository. Raises `Unavailable` if it can't run."""
 
-_SKIP = "To apply it unchecked, add --no-check"
+_SKIP = "To merge it unchecked: convoy apply --no-check"
 
 
 class MergeRefused(BadInput):

@@ -6,6 +6,7 @@ import pytest
 
 from codeconvoy.orchestrator.views.drafts import read_draft
 from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.workers.coding.turns.activities import RedisActivities
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import Held, editor, perform, prompts_in, results
 from tests.support.models.llm_server import ModelServer
@@ -91,6 +92,26 @@ def test_diff_shows_the_edits_of_a_running_agent_long_before_a_checkpoint_is_due
     fleet.ended(job_id)
     diff = fleet.convoy("diff", state.task.task_id[:6], "-o", "json").good().json()
     assert (diff["files"], diff["drafts"]) == (["now.txt"], [])
+
+
+@pytest.mark.extended
+def test_diff_shows_the_edits_of_an_agent_while_its_check_runs(place):
+    fleet = place.fleet
+    place.server.model = editor
+    goal = {"role": "claude-code", "goal": "RUN echo fresh > now.txt\n"}
+    job_id = fleet.submit(place.job(goal, check="! test -e now.txt || sleep 600"))
+    (state,) = authors(fleet.wait_job(job_id, lambda job: job.units, "it has a task"))
+    task_id = state.task.task_id
+
+    async def is_checking(connected):
+        activities = await RedisActivities(connected.redis, connected.redis_prefix).read([task_id])
+        return any(activity.checks for activity in activities.values())
+
+    until(lambda: fleet.ask(is_checking), "the check runs")
+    (draft,) = fleet.convoy("diff", task_id[:6], "-o", "json").good().json()["drafts"]
+    fleet.convoy("cancel", job_id).good()
+    assert "+fresh" in draft["diff"]
+    assert draft["is_current"]
 
 
 def test_a_turn_continues_from_its_checkpoint_after_a_power_failure(place, shared):

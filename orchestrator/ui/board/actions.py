@@ -6,11 +6,13 @@ from dataclasses import dataclass
 from functools import partial
 
 from codeconvoy.orchestrator.actions.apply import (
+    ApplyOptions,
     ApplyOutcome,
     find_applied_work,
     find_apply_target,
     prepare_apply,
 )
+from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
 from codeconvoy.orchestrator.actions.rescue import rescue
@@ -32,6 +34,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 
 MAX_QUOTED_CHARS = 300
 
@@ -100,10 +103,11 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
     pending = await prepare_apply(fleet, job, target.root, squash=form.has("squash"))
     if form.has("commit") and pending.plan.commit != form.text("commit"):  # a script may leave it out
         raise BadInput("job", "its result has changed since the page was loaded", "Read the page again")
-    applied = await asyncio.to_thread(pending.take_out if form.has("take_out") else pending.apply)
+    check = ApplyCheck(partial(check_here, visit.options.settings, CommandLog()))
+    options = ApplyOptions(check, leaves_conflicts=False)
+    applied = await asyncio.to_thread(pending.take_out if form.has("take_out") else pending.apply, options)
     message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes))
-    has_conflicts = applied.outcome is ApplyOutcome.CONFLICTS
-    return ActionResult(message, job_url(job.job_id), is_warning=has_conflicts)
+    return ActionResult(message, job_url(job.job_id), is_warning=applied.outcome is ApplyOutcome.CONFLICTS)
 
 
 async def open_pull_request(visit: Visit, form: Form) -> ActionResult:

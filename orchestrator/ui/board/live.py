@@ -17,11 +17,14 @@ from aiohttp import web
 from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetAccess, ProjectionOffsets
 from codeconvoy.orchestrator.ui.board.rendering import Renderer, digest_of
-from codeconvoy.orchestrator.ui.board.visit import PageView
+from codeconvoy.orchestrator.ui.board.visit import QUIET_SECONDS, PageView
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.workers.backoff import sleep_unless
 
 POLL_SECONDS = 0.25
+"""The time between two looks at the offsets of the projections."""
+QUIET_POLL_SECONDS = 1.0
+"""The same for a quiet page, such as that of an ended job, while no log moves."""
 RETRY_SECONDS = 1.0
 KEEP_ALIVE_SECONDS = 15.0
 """Proxies close a connection that is silent for long."""
@@ -79,7 +82,7 @@ class LivePage:
                         updating = asyncio.create_task(self._update())
                     if time.monotonic() - self._written_at > KEEP_ALIVE_SECONDS:
                         await self._write(b":\n\n")
-                    await sleep_unless(stop, POLL_SECONDS if offsets else RETRY_SECONDS)
+                    await sleep_unless(stop, self._pause_after(offsets))
                 if stop.is_set():
                     await (
                         self._update()
@@ -98,6 +101,13 @@ class LivePage:
                 return await session.offsets(), problem
         except ConvoyError as error:
             return None, error
+
+    def _pause_after(self, offsets: ProjectionOffsets | None) -> float:
+        if offsets is None:
+            return RETRY_SECONDS
+        last = self._last
+        is_quiet = last is not None and last.view.refresh_seconds >= QUIET_SECONDS and last.offsets == offsets
+        return QUIET_POLL_SECONDS if is_quiet else POLL_SECONDS
 
     def _is_due(self, offsets: ProjectionOffsets) -> bool:
         last, now = self._last, time.monotonic()

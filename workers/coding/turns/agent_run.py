@@ -169,6 +169,17 @@ class AgentRun:
         """Report which commands run on the agent's edits after its turn, and since when."""
         checking = msgspec.structs.replace(self._activity, waiting="", checks=commands, check_since=since)
         await self.activities.write(self.task.task_id, checking)
+        if await self._is_draft_requested():  # a check may take minutes
+            await self._store_checkpoint(is_requested=True)
+
+    async def _is_draft_requested(self) -> bool:
+        return self.checkpoint is not None and await self.activities.is_draft_requested(self.task.task_id)
+
+    async def _store_checkpoint(self, *, is_requested: bool) -> None:
+        if self.checkpoint is None or find_full_disk(self.folders):
+            return
+        if await self.checkpoint(is_requested) and is_requested:
+            await self.activities.confirm_draft(self.task.task_id)
 
     def write_to_home(self, name: str, text: str) -> None:
         with Directory(self.sandbox.home) as home:
@@ -312,6 +323,7 @@ class AgentRun:
             inbox=self.inbox,
             record=self.record,
             check_loop=self._check_loop,
+            is_awaited=self._is_draft_requested,
         )
         return turn, start.stdin
 
@@ -355,11 +367,10 @@ class AgentRun:
         )
         await self.activities.write(self.task.task_id, self._activity)
         # Before its first step, a program may not have stored the turn's message in its conversation.
-        is_continuable = progress.step or not self.program.preset.session
-        if self.checkpoint and is_continuable and not find_full_disk(self.folders):
-            is_requested = await self.activities.is_draft_requested(self.task.task_id)
-            if await self.checkpoint(is_requested) and is_requested:
-                await self.activities.confirm_draft(self.task.task_id)
+        if progress.step or not self.program.preset.session:
+            await self._store_checkpoint(is_requested=await self._is_draft_requested())
+        elif not collected.edits and await self._is_draft_requested():
+            await self.activities.confirm_draft(self.task.task_id)
         # Recorded replies match only while the agent sees the same files and messages as before.
         is_replaying = self.is_repeated and not self.calls.has_new_reply
         if not (is_replaying and self.url):

@@ -72,6 +72,8 @@ class AgentTurn:
     """Adds a text to the transcript."""
     check_loop: Callable[[], Awaitable[str]] | None = None
     """Returns a notice if the agent repeats itself. Raises an error if it has to stop."""
+    is_awaited: Callable[[], Awaitable[bool]] | None = None
+    """Whether a user waits for the next look, as `convoy diff` does."""
 
     async def run(self, stdin: bytes) -> Ended:
         await self.session.write(stdin)
@@ -105,8 +107,7 @@ class AgentTurn:
         clock = asyncio.get_running_loop().time
         events, cpu, since, took = 0, 0.0, clock(), 0.0
         while True:
-            rest = min(PAUSE_FACTOR * took, MAX_LOOK_SECONDS)
-            await asyncio.sleep(max(rest, until_tick(clock(), LOOK_SECONDS)))
+            await self._rest(min(PAUSE_FACTOR * took, MAX_LOOK_SECONDS))
             looked_at = clock()
             message = await self.news(self.progress)
             is_running = not (self.progress.has_ended or self.pending)
@@ -131,6 +132,16 @@ class AgentTurn:
                     await self.session.kill()
                     return
                 since, self.was_nudged = clock(), True
+
+    async def _rest(self, seconds: float) -> None:
+        """Pause between two looks, for at least these seconds unless a user waits."""
+        clock = asyncio.get_running_loop().time
+        until = clock() + seconds
+        await asyncio.sleep(until_tick(clock(), LOOK_SECONDS))
+        while (left := until - clock()) > 0:
+            if self.is_awaited is not None and await self.is_awaited():
+                return
+            await asyncio.sleep(min(left, LOOK_SECONDS))
 
     def _is_reachable(self) -> bool:
         """Return whether a message would reach the agent now. If not, it gets that after this turn."""

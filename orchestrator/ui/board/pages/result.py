@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from codeconvoy.orchestrator.actions.apply import ApplyTarget, find_apply_target
+from codeconvoy.orchestrator.actions.apply import ApplyTarget, find_apply_target, read_tips
 from codeconvoy.orchestrator.actions.diff import read_result_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
@@ -67,7 +67,7 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     unread, loaded, own = "", None, changes.own
     wait_seconds = WAIT_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
     may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
-    target = await asyncio.to_thread(find_apply_target, changes, visit.fleet.cache) if may_apply else None
+    target = await _read_target(visit, job, changes) if may_apply else None
     try:
         tips = changes.workspace.published, target and (target.head, target.plan.commit)
         version = own[-1].number, tuple(changes.notes), tips
@@ -102,6 +102,15 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
         target=target,
         recipient=await _read_recipient(visit, changes, diff),
     )
+
+
+async def _read_target(visit: Visit, job: JobState, changes: JobChanges) -> ApplyTarget | None:
+    """Plan `apply` again only if a branch or the workspace has moved: a plan reads every commit."""
+    cache = visit.fleet.cache
+    tips = await asyncio.to_thread(read_tips, changes, cache)
+    version = tips, changes.workspace, len(changes.own)
+    plan = partial(asyncio.to_thread, find_apply_target, changes, cache)
+    return await visit.session.cached(("target", job.job_id), version, plan)
 
 
 async def _read_diff(changes: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str], Sequence[str]]:

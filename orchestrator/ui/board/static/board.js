@@ -82,7 +82,7 @@ function scrollToEnds(except = []) {
 async function send(form, button) {
   const body = new URLSearchParams(new FormData(form, button));
   form.ariaBusy = "true";
-  announce("Waiting for the fleet…", false, Infinity);
+  announce(form.dataset.waiting ?? "Waiting for the fleet…", false, Infinity);
   try {
     const response = await fetch(form.action, { method: "POST", body, headers: { Accept: "application/json" } });
     const { message, url, is_warning } = await answerOf(response);

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 from rich.filesize import decimal
 
+from codeconvoy.orchestrator.actions.applied_branches import AppliedBranch, find_applied_branches
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
@@ -30,7 +31,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_table,
     with_fleet,
 )
-from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.isolation.prepared.cache import PreparedCache
@@ -49,7 +50,8 @@ def clean(
     """Show the disk use of the fleet's data and caches, and remove all that no open job needs.
 
     The next job refills the caches. The worktrees of `convoy open` are removed unless they have unsaved
-    work. Your own working tree and your branches are never touched.
+    work. You are asked whether to delete the result branches that you have applied. Your own working tree and
+    your other branches are never touched.
 
     ```sh
     convoy clean --dry-run
@@ -98,6 +100,8 @@ def _remove(settings: Settings, *, history: bool, is_confirmed: bool) -> None:
     jobs = _read_jobs(settings)
     if history:
         _confirm_history(jobs, is_confirmed)
+    _remove_branches(list(find_applied_branches(jobs or (), cache)), is_confirmed=is_confirmed)
+    if history:
         with only_here(data):  # it also ends a broker that a killed fleet has left running
             for name in HISTORY:
                 discard_tree(data / name)
@@ -115,6 +119,25 @@ def _remove(settings: Settings, *, history: bool, is_confirmed: bool) -> None:
             remove_logs(data)
     if kept := cached_entries(cache):
         print_note(f"Kept {counted(len(kept), 'cached folder')} for open jobs and running fleets.")
+
+
+def _remove_branches(branches: Sequence[AppliedBranch], *, is_confirmed: bool) -> None:
+    if not branches:
+        return
+    if not is_confirmed:
+        print_note(
+            "\n  ".join(("These result branches were applied:", *(branch.name for branch in branches)))
+        )
+        if not (is_interactive() and typer.confirm("Delete them?", err=True)):
+            print_note("Kept them. To delete them, add --yes")
+            return
+    for branch in branches:
+        try:
+            branch.delete()
+        except (BadInput, Unavailable) as error:
+            print_note(f"Kept the branch {branch.name}: {error.reason}. {error.remedy}")
+        else:
+            print_note(f"Deleted the branch {branch.name} (was {branch.tip[:12]})")
 
 
 def _remove_worktree(worktree: Worktree, *, is_confirmed: bool) -> None:

@@ -9,6 +9,7 @@ import pytest
 from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.turns import turn
+from tests.support.waits import WAIT_SECONDS
 
 
 class Silent:
@@ -62,3 +63,33 @@ def test_an_agent_is_not_stuck_after_it_has_reported_its_end(
     ended, messages = asyncio.run(run())
     assert (ended.is_stuck, ended.progress.has_ended) == (is_stuck, not is_stuck)
     assert messages == (2 if is_stuck else 1), "only who is not done is asked to go on"
+
+
+def test_a_user_who_waits_for_the_edits_ends_the_pause_after_a_slow_look(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(turn, "LOOK_SECONDS", 0)
+    monkeypatch.setattr(turn, "PAUSE_FACTOR", 10**9)
+    monkeypatch.setattr(turn, "MAX_LOOK_SECONDS", 2 * WAIT_SECONDS)
+    looks = []
+
+    async def run() -> None:
+        session: Any = Silent(b'{"type": "system"}')
+
+        async def look(progress: Progress) -> str:
+            looks.append(progress)
+            if len(looks) == 2:
+                await session.kill()
+            return ""
+
+        async def is_awaited() -> bool:
+            return True
+
+        running = turn.AgentTurn(
+            presets()["claude-code"], session, look, lambda: True, 60, is_awaited=is_awaited
+        )
+        async with asyncio.timeout(WAIT_SECONDS):
+            await running.run(b"do it")
+
+    asyncio.run(run())
+    assert len(looks) >= 2

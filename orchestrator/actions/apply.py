@@ -142,7 +142,9 @@ def _plan(
     """Return the plan, and sentences about what people have done to the result branch."""
     commit, notes = result_commit(changes, source)
     try:
-        if repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
+        is_related = repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is not None
+        # The job's own branch is unrelated, too, after its first commit was amended.
+        if not is_related and not (changes.workspace and ref_tip(source, changes.workspace.base.ref) == head):
             raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
         return plan_apply(changes, repo, head, commit), notes
     except pygit2.NotFoundError as error:

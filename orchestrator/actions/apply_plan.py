@@ -58,7 +58,7 @@ class _Incoming:
 def plan_apply(
     changes: JobChanges, repo: pygit2.Repository, head: str, commit: str, *, with_foreign: bool = False
 ) -> ApplyPlan:
-    """Return what the result in `commit` would bring to `head`. Both must share a history in `repo`.
+    """Return what the result in `commit` would bring to `head`.
 
     `with_foreign` adds the commits on which the result builds, and which `head` lacks.
     """
@@ -68,9 +68,14 @@ def plan_apply(
     if not compared.pending:
         absorbed = _own_among(changes, [_identify(changes, one) for one in compared.absorbed])
         return ApplyPlan(commit, None, (), [item.commit for item in absorbed], (), is_applied=True)
-    left_out = () if with_foreign else compared.foreign
-    unwanted = [*compared.copied, *left_out]
-    base = base_without(repo, commit, head, unwanted) if unwanted else None
+    left_out = compared.foreign
+    base = compared.merge_base
+    if with_foreign and left_out:
+        left_out = ()
+        is_related = repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is not None
+        base = (
+            None if is_related and not compared.copied else base_without(repo, commit, head, compared.copied)
+        )
     wanted = {one.id for one in (*compared.pending, *compared.foreign)} - {one.id for one in left_out}
     new = [candidate for candidate in walk(repo, commit, [head]) if candidate.id in wanted][::-1]
     lacking = [_identify(changes, candidate) for candidate in new]

@@ -36,6 +36,8 @@ class Comparison:
     """The commits that the result builds on and the branch lacks: of another branch, or dropped since."""
     copied: Sequence[pygit2.Commit]
     """The commits that the branch has only under another id. A merge would bring them a second time."""
+    merge_base: str | None = None
+    """The base with which a merge brings only the pending commits; None if a plain merge does."""
     conflicting: Sequence[pygit2.Commit] = ()
     """The pending commits that conflict with the branch."""
     conflicts: tuple[str, ...] = ()
@@ -81,8 +83,10 @@ def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: s
     ][::-1]
     if not pending:
         return Comparison(of_workspace, (), foreign, copied)
-    if left_out := [*foreign, *copied]:
-        merged = merge_on(repo, base_without(repo, result, head, left_out), head, result)
+    merge_base = None
+    if foreign or copied or _has_foreign_merge(repo, workspace, result, head, own):
+        merge_base = base_without(repo, result, head, [*foreign, *copied])
+        merged = merge_on(repo, merge_base, head, result)
         is_absorbed = _changes_nothing(merged, repo[head].peel(pygit2.Tree))
     else:
         merged = repo.merge_commits(pygit2.Oid(hex=head), pygit2.Oid(hex=result))
@@ -92,7 +96,7 @@ def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: s
     applied = [commit for commit in of_workspace if commit.id not in own]
     conflicts = tuple(conflicts_of(merged))
     conflicting = _find_conflicting(repo, pending, head, conflicts)
-    return Comparison(applied, pending, foreign, copied, conflicting, conflicts)
+    return Comparison(applied, pending, foreign, copied, merge_base, conflicting, conflicts)
 
 
 def _is_of(workspace: str, commit: pygit2.Commit) -> bool:
@@ -127,6 +131,19 @@ def _own_commits(
     if start.id in lacking and trailers.text_of(start).strip() == UNCOMMITTED_MESSAGE:
         own.add(start.id)  # the user has asked for it, and no branch has ever had it
     return own
+
+
+def _has_foreign_merge(
+    repo: pygit2.Repository, workspace: str, result: str, head: str, own: Collection[pygit2.Oid]
+) -> bool:
+    """Return whether the result builds on a merge or a root commit that the branch has amended or dropped."""
+    after_own = set(own)
+    for commit in reversed(list(walk(repo, result, [head]))):
+        if not after_own.isdisjoint(commit.parent_ids):
+            after_own.add(commit.id)
+        elif len(commit.parent_ids) != 1 and not _is_of(workspace, commit):
+            return True
+    return False
 
 
 def _changes_nothing(merged: pygit2.Index, tree: pygit2.Tree) -> bool:
@@ -197,17 +214,30 @@ class _Branch:
         if named is None:
             paths = changed_paths(commit)
             others = self._by_authorship.get(_authorship(commit), ())
-            return any(not paths.isdisjoint(changed_paths(other)) for other in others)
+            return any(
+                not paths.isdisjoint(changed_paths(other)) and not self._precedes(other, commit)
+                for other in others
+            )
         return not self._changes.isdisjoint({(named.task, named.change), (named.task, None)})
 
     def _has_edits_of(self, commit: pygit2.Commit) -> bool:
         """Return whether one commit here has made all the edits that this one makes."""
         paths = changed_paths(commit)
         return any(
-            self._holds(other, commit) and not self._holds(other.parents[0], commit)
-            for other, edited in self._edits
-            if paths and paths <= edited
+            paths and paths <= edited and self._is_copy(other, commit) for other, edited in self._edits
         )
+
+    def _is_copy(self, other: pygit2.Commit, commit: pygit2.Commit) -> bool:
+        if self._precedes(other, commit):
+            return False
+        # Another task may have made the same edit earlier, which this one repeats after an undo.
+        head = self._repo[self._head].peel(pygit2.Commit)
+        if _TASK.search(trailers.text_of(other)) and not self._holds(head, commit):
+            return False
+        return self._holds(other, commit) and not self._holds(other.parents[0], commit)
+
+    def _precedes(self, other: pygit2.Commit, commit: pygit2.Commit) -> bool:
+        return self._repo.descendant_of(commit.id, other.id)
 
     def _holds(self, holder: pygit2.Commit, commit: pygit2.Commit) -> bool:
         return _changes_nothing(merge_change(self._repo, commit, holder.tree), holder.tree)

@@ -183,6 +183,23 @@ def test_a_rebased_and_amended_commit_of_the_user_does_not_come_again(jobs, squa
     assert prepared(jobs, job).apply().outcome is ApplyOutcome.ALREADY_APPLIED
 
 
+@pytest.mark.parametrize("is_merge", [False, True], ids=["root", "merge"])
+def test_an_amended_merge_or_first_commit_does_not_come_again(jobs, is_merge):
+    repo = jobs.repo
+    if is_merge:
+        git(repo, "switch", "-c", "side")
+        commit(repo, {"side.txt": b"x\n"})
+        git(repo, "switch", "main")
+        git(repo, "merge", "--no-ff", "--no-edit", "side")
+    job = run(jobs, "b.txt")
+    (repo / "a.txt").write_text("better\n")
+    git(repo, "commit", "--all", "--amend", "--no-edit")
+    head = git(repo, "rev-parse", "HEAD")
+    prepared(jobs, job).apply(Check().options)
+    assert git(repo, "log", "-1", "--format=%P") == head
+    assert git(repo, "diff", "--name-only", head) == "b.txt"
+
+
 def test_a_goal_that_the_user_has_picked_does_not_come_again(jobs):
     run(jobs, "b.txt")
     job = run(jobs, "c.txt")

@@ -96,6 +96,17 @@ def test_a_follow_up_that_restores_lines_is_applied_only_if_the_squash_has_it(re
     assert compare(repo).pending_tasks == (set() if is_in_squash else {"t4"})
 
 
+@pytest.mark.parametrize("command", ["merge result", "cherry-pick -x base..result"])
+def test_a_goal_that_repeats_an_undone_one_is_pending(repo, command):
+    git(repo, "switch", "result")
+    land(repo, 4, {"src/new.txt": None})
+    git(repo, "switch", "main")
+    git(repo, *command.split())
+    git(repo, "switch", "result")
+    land(repo, 5, {"src/new.txt": b"2\n"})
+    assert compare(repo).pending_tasks == {"t5"}
+
+
 def test_only_the_goal_with_the_same_lines_conflicts(repo):
     commit(repo, {"shared.txt": lines(i="mine")})
     compared = compare(repo)

@@ -35,6 +35,7 @@ from tests.bench import (
     pipeline,
     projection,
     scaling,
+    small_day,
     waiting,
 )
 from tests.bench.figures import Figure, Setting, Wrong, json_line, show
@@ -56,7 +57,7 @@ ALL: Mapping[str, Measure] = {
     "bytecode": bytecode.measure,
     "second-job": waiting.measure_second_job,
     "no-fleet": waiting.measure_no_fleet,
-    **{name: partial(waiting.measure_project, name) for name in PROJECTS},
+    **{name: partial(small_day.measure, name) for name in PROJECTS},
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,
     "landing": landing.measure,
@@ -66,7 +67,7 @@ ALL: Mapping[str, Measure] = {
     "merge": merge_driver.measure,
     "board": board.measure,
 }
-"""The benchmarks, in the order in which they run. The tests run each of them at scale 0."""
+"""The benchmarks, in the order in which they run. The tests run all but `PROJECTS` at scale 0."""
 WIDTH = 130
 """The width of the table if the output is no terminal."""
 

@@ -2,8 +2,8 @@
 
 Both run the same agents at once. Each notes when it began, sleeps, and appends to a file of its own. The
 script commits and merges the results. CPU time is that of all processes, including Kafka and Redis. Each
-repository is new to the fleet, so its figures include the first checkout. The script never installs from
-scratch to check its result, so the job with `prepare` turns `fresh_check` off.
+repository is new to the fleet, so its figures include the first checkout. A job with `prepare` installs
+once more at its end, from scratch, which the script does not.
 """
 
 import os
@@ -120,7 +120,7 @@ def _with_worktrees(case: Case) -> str:
 
 def _with_convoy(user: User, case: Case) -> str:
     if case.prepare:
-        settings = f'prepare = "{case.prepare}"\nprepare_inputs = ["/.gitignore"]\nfresh_check = false\n'
+        settings = f'prepare = "{case.prepare}"\nprepare_inputs = ["/.gitignore"]\n'
         (case.repo / "convoy.toml").write_text(settings)
     user.run(case.repo, "run", "--agent", "agent", "--workspace", case.repo.name, *case.goals)
     return f"convoy/{case.repo.name}"

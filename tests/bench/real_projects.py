@@ -20,8 +20,10 @@ class Project:
     """Runs in an empty directory, and puts the files into the directory $TO."""
     prepare: str
     check: str
-    edit: str = ""
-    """An agent's edit. It adds a test, so that no cache of the project's tools can skip the check."""
+    sound_edit: str = ""
+    """Changes one source file."""
+    breaking_edit: str = ""
+    """Changes another file, so that a test fails."""
     ignored: str = ""
     """The lines of .gitignore, which a release lacks."""
 
@@ -49,41 +51,51 @@ SLOW_SUITE = Project(
     ignored=".venv\n__pycache__\n.pytest_cache\n",
 )
 """The commands are those of `convoy init`. `-X dev` is added, and raises the CPU time from 26 s to 35 s."""
+_COPY_JAR = "mvn -B -q dependency:copy -DoutputDirectory=. -Dartifact=commons-cli:commons-cli:1.9.0"
 PROJECTS: Mapping[str, Project] = {
-    "python": Project(
-        "toolz 1.0.0",
-        f"python3 -m pip download -q --no-deps --no-binary toolz toolz==1.0.0; {_UNPACK}",
-        "python3 -m venv .venv && .venv/bin/pip install -q pytest==8.3.4",
-        ".venv/bin/python -m pytest -q --doctest-modules toolz",
-        "echo 'def test_it(): assert True' > toolz/tests/test_{name}.py",
-        ".venv\n__pycache__\n.pytest_cache\n",
-    ),
-    "node": Project(
-        "minimist 1.2.8",
-        # Its other tools for development are not needed by its tests.
-        f'npm pack -s minimist@1.2.8; {_UNPACK}; cd "$TO"; rm -f .npmrc; '
-        "npm pkg delete devDependencies scripts; "
-        "npm install -s --package-lock-only --save-dev tape@5.9.0",
-        "npm ci -s --no-audit",
-        "npx tape 'test/*.js'",
-        """echo "require('tape')('it', (t) => t.end());" > test/{name}.js""",
-        "node_modules\n",
-    ),
     "go": Project(
-        "google/uuid 1.6.0",
-        "go mod download github.com/google/uuid@v1.6.0; "
-        'cp -r "$(go env GOMODCACHE)/github.com/google/uuid@v1.6.0/." "$TO"',
+        "go-yaml 3.0.1, by Canonical (MIT and Apache-2.0)",
+        'go mod download gopkg.in/yaml.v3@v3.0.1; cp -r "$(go env GOMODCACHE)/gopkg.in/yaml.v3@v3.0.1/." "$TO"; '
+        'chmod -R u+w "$TO"; cd "$TO"; go mod tidy',
         "go mod download",
-        "go test ./...",
-        """echo 'package uuid; import "testing"; func Test_{name}(t *testing.T) {{}}' > {name}_test.go""",
+        "go test -count=1 ./...",
+        "echo '// A note.' >> sorter.go",
+        """sed -i 's/"yaml: unmarshal errors/"yaml: some errors/' yaml.go""",
     ),
     "rust": Project(
-        "semver 1.0.23",
-        "cargo init -q --name fetch; cargo add -q semver@=1.0.23; cargo vendor -q; "
-        'cp -r vendor/semver/. "$TO"; cd "$TO"; rm .cargo-checksum.json; cargo generate-lockfile -q',
+        "arrayvec 0.7.6, by bluss (MIT or Apache-2.0)",
+        "cargo init -q --name fetch; cargo add -q arrayvec@=0.7.6; cargo vendor -q; "
+        'cp -r vendor/arrayvec/. "$TO"; cd "$TO"; rm .cargo-checksum.json; cargo generate-lockfile -q',
         "cargo fetch -q --locked",
-        "cargo test -q --locked --lib --tests",
-        "echo '#[test] fn it() {{}}' > tests/{name}.rs",
+        "cargo test -q --locked",
+        "echo '// A note.' >> src/utils.rs",
+        "sed -i 's/insufficient capacity/no room/' src/errors.rs",
         "target\n",
     ),
+    "java": Project(
+        "Apache Commons CLI 1.9.0 (Apache-2.0)",
+        f"{_COPY_JAR}:pom; {_COPY_JAR}:jar:sources; {_COPY_JAR}:jar:test-sources; "
+        "mkdir main test; (cd main; jar xf ../*0-sources.jar org); (cd test; jar xf ../*test-sources.jar org); "
+        'mkdir -p "$TO/src/main" "$TO/src/test" "$TO/.mvn"; mv ./*.pom "$TO/pom.xml"; '
+        'mv main "$TO/src/main/java"; mv test "$TO/src/test/java"; cd "$TO/src/test"; '
+        "mkdir -p resources/org/apache/commons/cli; mv java/org/*/*/cli/*.file resources/org/*/*/cli; "
+        # Otherwise each new file needs a licence header.
+        'echo -Drat.skip > "$TO/.mvn/maven.config"',
+        "true",
+        "mvn -B -q test",
+        "echo '// A note.' >> src/main/java/org/apache/commons/cli/Util.java",
+        """sed -i 's/"usage: "/"use: "/' src/main/java/org/apache/commons/cli/HelpFormatter.java""",
+        "target\n",
+    ),
+    "python": Project(
+        "boltons 24.1.0, by Mahmoud Hashemi (BSD-3-Clause)",
+        f"python3 -m pip download -q --no-deps --no-binary boltons boltons==24.1.0; {_UNPACK}; "
+        'echo pytest==8.3.4 > "$TO/requirements-dev.txt"',
+        "python3 -m venv .venv && .venv/bin/pip install -q -e . -r requirements-dev.txt",
+        ".venv/bin/python -m pytest -q",
+        "echo '# A note.' >> boltons/typeutils.py",
+        "echo 'clamp = min' >> boltons/mathutils.py",
+        ".venv\n__pycache__\n.pytest_cache\n*.egg-info\n",
+    ),
 }
+"""The projects of the small day. Their commands are those that a person types in a clone."""

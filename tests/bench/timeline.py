@@ -63,8 +63,8 @@ class Timeline:
         return f"{self._script} {kind} {command}"
 
     def runs(self, *kinds: str) -> list[Run]:
-        """Return the runs of these kinds, in the order of their starts."""
-        return [run for run in list(self._runs.values()) if run.kind in kinds]
+        """Return the runs of these kinds, or all runs, in the order of their starts."""
+        return [run for run in list(self._runs.values()) if run.kind in kinds or not kinds]
 
     def close(self) -> None:
         """Read what has been reported so far, and stop."""

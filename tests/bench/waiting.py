@@ -1,9 +1,8 @@
 """How long a user at a terminal waits, beside a script that does the same with git worktrees.
 
-Three agents each note when they began, and sleep. The script gives each a worktree and runs `prepare` in it.
-It merges their branches one after the other, and runs the check after each merge, in a worktree that keeps
-its build. Both sides do a first job with agents that don't sleep, which fills their caches, and then the job
-that counts.
+Three agents each note when they began, and sleep. The script gives each a worktree. It merges their
+branches one after the other, and runs the check after each merge. The fleet does a first job with agents that
+don't sleep, and then the job that counts.
 """
 
 import os
@@ -16,12 +15,12 @@ from statistics import median
 from typing import NamedTuple
 
 from tests.bench.figures import Figure, Wrong
-from tests.bench.real_projects import PROJECTS, Project
+from tests.bench.real_projects import Project
 from tests.bench.testbed import BenchTestbed
 from tests.bench.user import COMMAND_SECONDS, CONVOY, User
 from tests.support.samples.git_repos import git, repository
 
-GOALS, FILES, SLEEP_SECONDS, CHECK_SECONDS, PROJECT_SLEEP_SECONDS, ROUNDS = 3, 500, 20, 5, 30, 3
+GOALS, FILES, SLEEP_SECONDS, CHECK_SECONDS, ROUNDS = 3, 500, 20, 5, 3
 EXTRA_SECONDS, COMMAND_AIM = 2.0, 1.0
 ROLES = """
 [roles.script]
@@ -32,11 +31,10 @@ options.argv = ["sh", "-c", 'exec sh -c "$(sed -n "s/^RUN //p" | head -1)"']
 WORKTREES = """
 all=$PWD.all
 [ -d "$all" ] || git worktree add -q -b all "$all" main
-(cd "$all"; eval "$PREPARE") & pids=$!
 for goal; do
     tree=$(mktemp -d "$PWD.XXXXXX")
     git worktree add -q --detach "$tree" all
-    (cd "$tree"; (eval "$PREPARE"); sh -c "${goal#RUN }"; git add -A; git commit -qm "$goal") &
+    (cd "$tree"; sh -c "${goal#RUN }"; git add -A; git commit -qm "$goal") &
     pids="$pids $!" trees="$trees $tree"
 done
 for pid in $pids; do wait "$pid"; done
@@ -88,25 +86,6 @@ def measure_no_fleet(testbed: BenchTestbed) -> Iterator[Figure]:
         yield Figure(f"no fleet, {name}: first agent", waits[number], "s", *baseline, at_most=True, how=how)
 
 
-def measure_project(name: str, testbed: BenchTestbed) -> Iterator[Figure]:
-    """Measure two jobs on a real project. The smallest scale uses a generated one, and needs no registry."""
-    repo, seconds = testbed.directory / name, testbed.count(PROJECT_SLEEP_SECONDS, 0)
-    project = PROJECTS[name] if testbed.scale else _generated(testbed, repo)[0]
-    if testbed.scale:
-        project.fetch(repo)
-    scripts = [
-        _job(repo, project, f"script{n}", sleep, _with_worktrees) for n, sleep in enumerate((0, seconds))
-    ]
-    user = User(testbed.directory / "user", ROLES)
-    with user.lingering(repo):
-        first = _job(repo, project, "first", 0, partial(_with_convoy, user))
-        second = _job(repo, project, "second", seconds, partial(_with_convoy, user))
-    how = f"{project.title}, {GOALS} goals of {seconds} s"
-    yield Figure(f"{name}: first job, of 0 s", first.branch, "s", "script", scripts[0].branch, at_most=True)
-    yield Figure(f"{name}: first agent", second.first_agent, "s", "script", scripts[1].first_agent)
-    yield Figure(f"{name}: branch", second.branch, "s", "script", scripts[1].branch, 1.0, True, how)
-
-
 def _generated(testbed: BenchTestbed, path: Path) -> tuple[Project, Path]:
     lines = "".join(f"{number}\n" for number in range(40)).encode()
     repo = repository(path, {f"f{number}.txt": lines for number in range(testbed.count(FILES))})
@@ -120,10 +99,7 @@ def _job(
 ) -> Wait:
     """Measure a function that does a job, and returns its branch."""
     notes = [f"{name}-{number}.txt" for number in range(GOALS)]
-    edits = [project.edit.format(name=f"{name}_{number}") for number in range(GOALS)]
-    goals = [
-        f"RUN date +%s.%N > {note}; sleep {seconds}; {edit}" for note, edit in zip(notes, edits, strict=True)
-    ]
+    goals = [f"RUN date +%s.%N > {note}; sleep {seconds}" for note in notes]
     began = time.time()
     branch = run(repo, project, goals)
     took = time.time() - began
@@ -133,7 +109,7 @@ def _job(
 
 
 def _with_worktrees(repo: Path, project: Project, goals: Sequence[str]) -> str:
-    variables = {"PREPARE": project.prepare, "CHECK": project.check}
+    variables = {"CHECK": project.check}
     for who in ("AUTHOR", "COMMITTER"):
         variables |= {f"GIT_{who}_NAME": "bench", f"GIT_{who}_EMAIL": "bench@example.invalid"}
     done = subprocess.run(
@@ -150,8 +126,7 @@ def _with_worktrees(repo: Path, project: Project, goals: Sequence[str]) -> str:
 
 
 def _with_convoy(user: User, repo: Path, project: Project, goals: Sequence[str]) -> str:
-    prepare = ("--prepare", project.prepare) if project.prepare else ()
-    user.run_at_terminal(repo, "run", "--agent", "script", *prepare, "--check", project.check, *goals)
+    user.run_at_terminal(repo, "run", "--agent", "script", "--check", project.check, *goals)
     [branch] = git(repo, "for-each-ref", "--format=%(refname)", "refs/heads/convoy").split()
     return branch
 

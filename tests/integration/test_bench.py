@@ -13,10 +13,9 @@ from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.extended
 
-_ALIKE = list(PROJECTS)[1:]
-"""At the smallest size, all real projects are replaced by the same generated one."""
 _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv}
-NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in _ALIKE]
+NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in PROJECTS]
+"""The real projects need their registries, and have no smaller size."""
 
 
 @pytest.mark.parametrize("name", NAMES)

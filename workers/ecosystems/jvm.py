@@ -13,6 +13,9 @@ from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Rep
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
 
 _GRADLE = r"(?:gradle|\./gradlew) --no-daemon"
+_NO_TEST = "-Dtest='*#none' -DfailIfNoTests=false -Dsurefire.failIfNoSpecifiedTests=false -Dmaven.test.failure.ignore"
+"""Selects every class, and no method. A provider that can't select methods runs the tests, which may fail."""
+_MAVEN_INPUTS = ("pom.xml", ".mvn/")
 _COPIED = ("mirrors", "profiles", "activeProfiles", "pluginGroups")
 
 
@@ -21,9 +24,9 @@ def _detect_maven(files: ProjectFiles) -> ProjectKind | None:
         return None
     maven = "./mvnw" if files.has("mvnw") else "mvn"
     check = f"{maven} -B --offline test"
-    # dependency:go-offline misses the provider that Surefire downloads only when it runs tests.
+    # dependency:go-offline misses the provider that Surefire downloads only when it finds a class of tests.
     # Cleaning leaves only downloads, so that the result can be reused with other sources.
-    prepare = f"{maven} -B test -Dmaven.test.failure.ignore && {maven} -B clean"
+    prepare = f"{maven} -B -q test {_NO_TEST} && {maven} -B -q clean"
     return ProjectKind("Maven", prepare, check, _report_maven(check))
 
 
@@ -105,8 +108,9 @@ JVM = Ecosystem(
     detectors=(_detect_maven, _detect_gradle),
     manifests=("pom.xml", "build.gradle", "build.gradle.kts"),
     prepare_steps={
-        # These two build in order to download. Without their last steps, they would leave outdated classes.
-        r"(mvn|\./mvnw) -B test -Dmaven\.test\.failure\.ignore && \1 -B clean": ("pom.xml", ".mvn/"),
+        # These build in order to download. Without their last steps, they would leave outdated classes.
+        rf"(mvn|\./mvnw) -B -q test {re.escape(_NO_TEST)} && \1 -B -q clean": _MAVEN_INPUTS,
+        r"(mvn|\./mvnw) -B test -Dmaven\.test\.failure\.ignore && \1 -B clean": _MAVEN_INPUTS,  # an older init
         rf"{_GRADLE} test --continue \|\| {_GRADLE} testClasses && {_GRADLE} clean && rm -rf \.gradle": (
             "*.gradle",
             "*.gradle.kts",

@@ -45,6 +45,7 @@ from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
+from codeconvoy.workers.tasks.checks.hooks.managers import manager_of
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
 
@@ -219,6 +220,10 @@ def _try_commands(
             "--no-preflight writes the file without trying them"
         )
         raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
+    if manager_of(chosen.hooks).install:
+        stderr().print(
+            f"Installing the hooks of {chosen.hooks}. This downloads their tools, and may take minutes"
+        )
     hooks = HookRunner(chosen.hooks, commands, CHECK_SECONDS)
     result = asyncio.run(with_hook_trial(result, hooks, tree))
     stderr().print(plain(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}"))

@@ -63,7 +63,8 @@ def detect(files):
         ({"Cargo.toml": '[workspace]\nmembers = ["a"]'}, "cargo fetch", "cargo test --offline --workspace"),
         (
             {"pom.xml": "", "mvnw": ""},
-            "./mvnw -B test -Dmaven.test.failure.ignore && ./mvnw -B clean",
+            "./mvnw -B -q test -Dtest='*#none' -DfailIfNoTests=false -Dsurefire.failIfNoSpecifiedTests=false "
+            "-Dmaven.test.failure.ignore && ./mvnw -B -q clean",
             "./mvnw -B --offline test",
         ),
     ],

@@ -1,0 +1,160 @@
+"""A small day in a real project, beside a script that tests each change in one warm clone.
+
+`convoy init` sets the project up. The first job has three goals, of which one fails a test until its agent is
+told. After `convoy apply`, a second job has one goal. The agents take no time. The script tests the same five
+changes one after the other, and ends each job with an install and a run in a fresh clone.
+"""
+
+import shlex
+import subprocess
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, read_defaults, render_defaults
+from codeconvoy.workers.isolation.sandbox.bubblewrap import CHECKOUT_PATH
+from tests.bench.figures import Figure, Wrong
+from tests.bench.real_projects import PROJECTS, Project
+from tests.bench.testbed import BenchTestbed
+from tests.bench.timeline import Run, Timeline
+from tests.bench.user import COMMAND_SECONDS, User
+from tests.bench.waiting import ROLES
+from tests.support.samples.git_repos import git
+
+AIM = 1.5
+NOTES = "NOTES.txt"
+MENDED = "MENDED.txt"
+
+
+class Stopwatch(dict[str, float]):
+    """The seconds of each part of a day."""
+
+    @contextmanager
+    def timing(self, part: str) -> Iterator[None]:
+        began = time.monotonic()
+        yield
+        self[part] = time.monotonic() - began
+
+    def __str__(self) -> str:
+        return ", ".join(f"{part} {seconds:.0f} s" for part, seconds in self.items())
+
+
+def measure(language: str, testbed: BenchTestbed) -> Iterator[Figure]:
+    project = PROJECTS[language]
+    repo = testbed.directory / language
+    project.fetch(repo)
+    script = _by_hand(project, repo, testbed.directory)
+    testbed.say(f"the script: {script}")
+    user = User(testbed.directory / "user", ROLES)
+    with closing(Timeline(user, testbed.directory / "timeline")) as timeline:
+        ours, began = _with_convoy(project, repo, user, timeline)
+    runs = [run for run in timeline.runs() if run.start >= began]
+    for run in runs:
+        testbed.say(
+            f"{run.start - began:6.1f} to {run.end - began:6.1f} s  {_kind_of(run)}, status {run.status}"
+        )
+    _test_fresh_clone(project, repo, testbed.directory / "result")
+    yield Figure(
+        f"{language}: two small jobs",
+        ours["first job"] + ours["second job"],
+        "s",
+        "script",
+        script["five warm runs"] + 2 * script["fresh clone"],
+        AIM,
+        at_most=True,
+        how=f"{project.title}. codeconvoy: {ours}; after init, {describe_runs(runs)}. The script: {script}",
+    )
+
+
+def describe_runs(runs: Iterable[Run]) -> str:
+    """Return the number and the total time of the runs of each kind."""
+    seconds = defaultdict[str, list[float]](list)
+    for run in runs:
+        seconds[_kind_of(run)].append(run.end - run.start)
+    return ", ".join(f"{len(each)} x {kind} {sum(each):.0f} s" for kind, each in sorted(seconds.items()))
+
+
+def _kind_of(run: Run) -> str:
+    command, _, folder = run.kind.partition(":")
+    return f"{command} (warm)" if folder == CHECKOUT_PATH else f"{command} (from scratch)"
+
+
+def _by_hand(project: Project, repo: Path, directory: Path) -> Stopwatch:
+    """Do the day with a script. Its first clone fills the user's caches, as `convoy init` fills ours."""
+    watch = Stopwatch()
+    warm = directory / "warm"
+    _test_fresh_clone(project, repo, warm)
+    test = f"({project.check})"
+    with watch.timing("five warm runs"):
+        _shell(warm, f"{project.sound_edit} && ! git diff --quiet && {test} && git add -u")
+        _shell(warm, f"{project.breaking_edit} && ! {test} && git checkout -q .")
+        for note in ("first", "mended", "second"):
+            _shell(warm, f"echo {note} >> {NOTES} && {test}")
+    with watch.timing("fresh clone"):
+        _test_fresh_clone(project, repo, directory / "fresh")
+    return watch
+
+
+def _test_fresh_clone(project: Project, repo: Path, clone: Path) -> None:
+    git(repo, "clone", str(repo), str(clone))
+    _shell(clone, f"({project.prepare}) && {project.check}")
+
+
+def _shell(folder: Path, script: str) -> None:
+    done = subprocess.run(
+        ("sh", "-c", script), cwd=folder, capture_output=True, text=True, timeout=COMMAND_SECONDS
+    )
+    if done.returncode:
+        raise Wrong(f"`{script}` has failed in {folder.name}: {(done.stdout + done.stderr)[-2_000:]}")
+
+
+def _with_convoy(project: Project, repo: Path, user: User, timeline: Timeline) -> tuple[Stopwatch, float]:
+    """Do the day on a standing fleet. Also return the start of the first job, on the monotonic clock."""
+    watch = Stopwatch()
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with watch.timing("init"):
+        _set_up(repo, user, timeline)
+    base = git(repo, "rev-parse", "HEAD").strip()
+    take_back = f"git apply -R UNDO; rm UNDO; echo Mended > {MENDED}"
+    mending = f"if [ -e UNDO ]; then {take_back}; else {project.breaking_edit}; git diff > UNDO; fi"
+    with user.fleet("script"):
+        began = time.monotonic()
+        with watch.timing("first job"):
+            user.run(repo, "run", f"RUN {project.sound_edit}", f"RUN {mending}", f"RUN echo One > {NOTES}")
+        with watch.timing("apply"):
+            user.run(repo, "apply")
+        with watch.timing("second job"):
+            user.run(repo, "run", f"RUN echo Two >> {NOTES}")
+        user.run(repo, "apply")
+    changed = set(git(repo, "diff", "--name-only", base, "HEAD").split())
+    if len(changed) != 3 or not changed > {NOTES, MENDED} or (repo / NOTES).read_text() != "One\nTwo\n":
+        raise Wrong(f"main does not have exactly the four goals: {', '.join(sorted(changed))}")
+    return watch, began
+
+
+def _set_up(repo: Path, user: User, timeline: Timeline) -> None:
+    """Let `convoy init` detect the commands, make them report their runs, and let it try them."""
+
+    def recorded(kind: str, command: str) -> str:
+        return timeline.recorded(f'"{kind}:$PWD"', f"sh -c {shlex.quote(command)} sh") if command else ""
+
+    user.run(repo, "init", "--agent", "script", "--no-preflight")
+    found = read_defaults(repo / FILE_NAME)
+    recheck = found.recheck
+    if recheck and "$@" not in recheck and "$*" not in recheck:
+        recheck += ' "$@"'
+    options = {
+        "--prepare": recorded("install", found.prepare),
+        "--check": recorded("check", found.check),
+        "--check-report": found.check_report,
+        "--recheck": recheck and f'{recorded("recheck", recheck)} "$@"',
+    }
+    # `init --force` keeps the inputs of a `prepare` that stays the same.
+    (repo / FILE_NAME).write_text(render_defaults(found.overridden(prepare=options["--prepare"])))
+    given = (f"{option}={value}" for option, value in options.items() if value)
+    user.run(repo, "init", "--agent", "script", "--force", *given)
+    git(repo, "add", FILE_NAME)
+    git(repo, "commit", "-m", "Set up convoy")

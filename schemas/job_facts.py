@@ -182,6 +182,10 @@ class TaskDelayed(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     reason: str
     is_preparing: bool = False
     """Nothing is unavailable: the round waits because `prepare` runs, and `reason` is why it does."""
+    started_at: int = 0
+    """With `is_preparing`: the time of the run, which tells it from others with the same reason."""
+    is_gate: bool = False
+    """With `is_preparing`: the gate runs it, while the task's change is queued."""
 
 
 class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallBegun"):

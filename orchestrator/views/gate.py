@@ -11,6 +11,7 @@ from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
 
 NAMES_SHOWN = 3
+SHOWN_FROM_SECONDS = 10.0
 
 
 async def read_workspace(workspaces: Workspaces, job: JobState) -> WorkspaceView | None:
@@ -35,11 +36,20 @@ def queue_places(gate: GateState | None) -> dict[str, str]:
     }
 
 
-def describe_check(commands: Sequence[str], since: int, now: int) -> str:
-    """Return a phrase such as `being checked for 42 s: lint, api`. Times are in milliseconds."""
-    seconds = max(0, now - since) / 1000
-    elapsed = f"{seconds:.0f} s" if seconds < 60 else duration(seconds)
+def describe_check(commands: Sequence[str], since: int, now: int, usual_seconds: float = 0.0) -> str:
+    """Return a phrase such as `being checked for 42 s: lint, api`. `since` and `now` are in milliseconds."""
+    elapsed = describe_elapsed((now - since) / 1000, usual_seconds)
     return f"being checked for {elapsed}: {', '.join(commands)}".removesuffix(": ")
+
+
+def describe_elapsed(seconds: float, usual_seconds: float) -> str:
+    """Return a phrase such as `42 s (usually 55 s)`. The usual time of a quick check is left out."""
+    usual = f" (usually {_rounded(usual_seconds)})" if usual_seconds >= SHOWN_FROM_SECONDS else ""
+    return _rounded(max(0.0, seconds)) + usual
+
+
+def _rounded(seconds: float) -> str:
+    return f"{seconds:.0f} s" if seconds < 60 else duration(seconds)
 
 
 def describe_run(job: JobState, run: RunningCheck) -> str:

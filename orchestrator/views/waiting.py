@@ -8,7 +8,7 @@ from functools import cached_property
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, short_line
 from codeconvoy.orchestrator.views.decisions import open_decisions
-from codeconvoy.orchestrator.views.gate import describe_check, describe_run, queue_places
+from codeconvoy.orchestrator.views.gate import describe_check, describe_elapsed, describe_run, queue_places
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import cause_of
@@ -24,6 +24,9 @@ from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.coding.turns.activities import Activity
 
 NO_WORKER_YET = "waits for a worker to start it"
+FIRST_CHECK_SECONDS = 300.0
+"""The time that a check may take without looking slow, while its usual time is unknown."""
+USUAL_FACTOR = 2
 
 
 class Phase(StrEnum):
@@ -87,11 +90,16 @@ class Observations:
     def places(self) -> Mapping[str, str]:
         return queue_places(self.gate)
 
+    @property
+    def usual_seconds(self) -> float:
+        """The usual time of a run of the gate; 0 if it is unknown."""
+        return self.gate.usual_seconds if self.gate else 0.0
+
     @cached_property
     def checks(self) -> Mapping[str, str]:
         """A phrase for each task whose edits are being checked, after a turn or at the gate."""
         at_gate = {
-            task_id: describe_check(run.commands, run.since, self.now)
+            task_id: describe_check(run.commands, run.since, self.now, self.usual_seconds)
             for run in (self.gate.running if self.gate else ())
             for task_id in run.tasks
         }
@@ -184,6 +192,33 @@ def troubles_of(job: JobState) -> list[RoleTrouble]:
 def awaited_roles(job: JobState) -> set[str]:
     has_queued = any(state.status is TaskStatus.QUEUED for state in job.tasks.values())
     return {task.role for task in _tasks_for_workers(job)} | ({RUNNER_ROLE} if has_queued else set())
+
+
+def normal_wait(job: JobState, observed: Observations, quiet_seconds: float) -> str:
+    """Describe the check that explains why nothing has happened for a while; empty if none does."""
+    if observed.absent_roles:
+        return ""
+    usual = observed.usual_seconds
+    for subject, seconds in _running_checks(job, observed, quiet_seconds):
+        if seconds <= (USUAL_FACTOR * usual or FIRST_CHECK_SECONDS):
+            return f"{subject}, for {describe_elapsed(seconds, usual)}"
+    return ""
+
+
+def _running_checks(
+    job: JobState, observed: Observations, quiet_seconds: float
+) -> Iterator[tuple[str, float]]:
+    """Yield each check that runs, with the seconds for which it has been running."""
+    for run in observed.gate.running if observed.gate else ():
+        yield f"The gate is {describe_run(job, run)}", (observed.now - run.since) / 1000
+    for task_id, activity in observed.activities.items():
+        if activity.check_since:
+            subject = f"Checking the edits of {plain(label_of(job.tasks[task_id]))}"
+            yield subject, (observed.now - activity.check_since) / 1000
+    for state in job.tasks.values():
+        is_check = kind_of(state.task.work).result is Checked
+        if is_check and state.status is TaskStatus.DISPATCHED and not state.troubles:
+            yield f"Running {_describe_work(state.task)}", quiet_seconds
 
 
 def standstill(job: JobState, observed: Observations) -> str:

@@ -1,5 +1,7 @@
 """Records when and why a job's `prepare` command runs."""
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job.state import PrepareRun
 from codeconvoy.schemas.job.step import Step
@@ -10,8 +12,14 @@ KEPT_RUNS = 20
 
 def on_preparing(step: Step, fact: TaskDelayed) -> None:
     """Add a run to the job. A repeated fact counts once."""
-    runs, reason = step.job.prepare_runs, fact.reason[:MAX_CAUSE_CHARS]
-    if not any((run.task_id, run.round, run.reason) == (fact.task_id, fact.round, reason) for run in runs):
-        number = runs[-1].number + 1 if runs else 1
-        run = PrepareRun(number=number, task_id=fact.task_id, round=fact.round, reason=reason)
+    runs = step.job.prepare_runs
+    run = PrepareRun(
+        number=runs[-1].number + 1 if runs else 1,
+        task_id=fact.task_id,
+        round=fact.round,
+        reason=fact.reason[:MAX_CAUSE_CHARS],
+        started_at=fact.started_at,
+        is_gate=fact.is_gate,
+    )
+    if not any(replace(known, number=run.number) == run for known in runs):
         step.change(prepare_runs=(*runs, run)[-KEPT_RUNS:])

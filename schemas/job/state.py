@@ -376,6 +376,10 @@ class PrepareRun(_State, frozen=True, kw_only=True):
     round: int
     reason: str
     """The reason why no stored result could be used."""
+    started_at: int = 0
+    """The time of its start, in milliseconds since the epoch; 0 in old logs."""
+    is_gate: bool = False
+    """Whether the gate has run it, while the task's change was queued."""
 
 
 class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):

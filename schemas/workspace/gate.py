@@ -93,6 +93,8 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
             running = tuple(run for run in gate.running if run.run_id != run_id)
             if running == gate.running or outcome is CheckOutcome.CANCELLED or record.is_remembered:
                 return replace(gate, running=running)
+            if outcome is CheckOutcome.PASSED and not record.is_recheck:
+                gate = replace(gate, usual_seconds=max(gate.usual_seconds, record.seconds))
             if is_flaky:
                 gate = replace(gate, flaky=gate.flaky + 1, flaky_tests=record.failed_tests)
             return replace(gate, running=running, runs=gate.runs + 1)

@@ -143,6 +143,8 @@ class GateState(_State, frozen=True, kw_only=True):
     """The last change whose snapshot has passed a run that reused nothing but downloads."""
     red_cause: str = ""
     """One line that explains `red_output`; empty in old logs."""
+    usual_seconds: float = 0.0
+    """The longest time of a whole run that has passed, with `prepare`; 0: none has. No rule reads it."""
 
     def is_green_at(self, change: int) -> bool:
         """Return whether this change is `green`, and its snapshot has not failed the check since."""

@@ -55,7 +55,8 @@ _COPY_JAR = "mvn -B -q dependency:copy -DoutputDirectory=. -Dartifact=commons-cl
 PROJECTS: Mapping[str, Project] = {
     "go": Project(
         "go-yaml 3.0.1, by Canonical (MIT and Apache-2.0)",
-        'go mod download gopkg.in/yaml.v3@v3.0.1; cp -r "$(go env GOMODCACHE)/gopkg.in/yaml.v3@v3.0.1/." "$TO"; '
+        "go mod download gopkg.in/yaml.v3@v3.0.1; "
+        'cp -r "$(go env GOMODCACHE)/gopkg.in/yaml.v3@v3.0.1/." "$TO"; '
         'chmod -R u+w "$TO"; cd "$TO"; go mod tidy',
         "go mod download",
         "go test -count=1 ./...",
@@ -75,7 +76,8 @@ PROJECTS: Mapping[str, Project] = {
     "java": Project(
         "Apache Commons CLI 1.9.0 (Apache-2.0)",
         f"{_COPY_JAR}:pom; {_COPY_JAR}:jar:sources; {_COPY_JAR}:jar:test-sources; "
-        "mkdir main test; (cd main; jar xf ../*0-sources.jar org); (cd test; jar xf ../*test-sources.jar org); "
+        "mkdir main test; (cd main; jar xf ../*0-sources.jar org); "
+        "(cd test; jar xf ../*test-sources.jar org); "
         'mkdir -p "$TO/src/main" "$TO/src/test" "$TO/.mvn"; mv ./*.pom "$TO/pom.xml"; '
         'mv main "$TO/src/main/java"; mv test "$TO/src/test/java"; cd "$TO/src/test"; '
         "mkdir -p resources/org/apache/commons/cli; mv java/org/*/*/cli/*.file resources/org/*/*/cli; "

@@ -13,7 +13,10 @@ from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Rep
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
 
 _GRADLE = r"(?:gradle|\./gradlew) --no-daemon"
-_NO_TEST = "-Dtest='*#none' -DfailIfNoTests=false -Dsurefire.failIfNoSpecifiedTests=false -Dmaven.test.failure.ignore"
+_NO_TEST = (
+    "-Dtest='*#none' -DfailIfNoTests=false -Dsurefire.failIfNoSpecifiedTests=false "
+    "-Dmaven.test.failure.ignore"
+)
 """Selects every class, and no method. A provider that can't select methods runs the tests, which may fail."""
 _MAVEN_INPUTS = ("pom.xml", ".mvn/")
 _COPIED = ("mirrors", "profiles", "activeProfiles", "pluginGroups")
@@ -110,7 +113,8 @@ JVM = Ecosystem(
     prepare_steps={
         # These build in order to download. Without their last steps, they would leave outdated classes.
         rf"(mvn|\./mvnw) -B -q test {re.escape(_NO_TEST)} && \1 -B -q clean": _MAVEN_INPUTS,
-        r"(mvn|\./mvnw) -B test -Dmaven\.test\.failure\.ignore && \1 -B clean": _MAVEN_INPUTS,  # an older init
+        # An older `convoy init` has written this one.
+        r"(mvn|\./mvnw) -B test -Dmaven\.test\.failure\.ignore && \1 -B clean": _MAVEN_INPUTS,
         rf"{_GRADLE} test --continue \|\| {_GRADLE} testClasses && {_GRADLE} clean && rm -rf \.gradle": (
             "*.gradle",
             "*.gradle.kts",

@@ -95,18 +95,29 @@ class ProposalWriter:
         for part in parts:
             await self._write(Outgoing(self.results, part.proposal.task_id, self.encode(part)))
 
-    async def report_delay(self, task: Task, reason: str, *, is_preparing: bool = False) -> None:
+    async def report_delay(self, task: Task, reason: str) -> None:
         merge = task.merge_number
         delayed = TaskDelayed(
-            task_id=task.task_id,
-            round=task.round,
-            merge=merge,
-            agent_id=self.source,
-            reason=reason,
-            is_preparing=is_preparing,
+            task_id=task.task_id, round=task.round, merge=merge, agent_id=self.source, reason=reason
         )
         fact_id = ids.derived("delay", task.task_id, task.round, merge, ids.sha256(reason.encode()))
         await self._report(task, fact_id, delayed)
+
+    async def report_prepare(self, task: Task, reason: str, *, is_gate: bool = False) -> None:
+        """Write to the log of a task's job that `prepare` runs. Unlike a delay, each run counts."""
+        run = TaskDelayed(
+            task_id=task.task_id,
+            round=task.round,
+            agent_id=self.source,
+            reason=reason,
+            is_preparing=True,
+            started_at=self.now(),
+            is_gate=is_gate,
+        )
+        fact_id = ids.derived(
+            "prepare", task.task_id, task.round, run.started_at, ids.sha256(reason.encode())
+        )
+        await self._report(task, fact_id, run)
 
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
         """Write to the log of a task's job that its deadlines are to wait."""

@@ -38,6 +38,7 @@ from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, with_
 from codeconvoy.orchestrator.views.left_work import draft_commands
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
 from codeconvoy.orchestrator.views.titles import label_of
+from codeconvoy.orchestrator.views.waiting import normal_wait
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState
@@ -196,6 +197,7 @@ async def _poll(
     before: JobView | None = None
     clock = asyncio.get_running_loop().time
     changed_at, is_explained = clock(), False
+    explained_at = changed_at
     while True:
         view = await control.read_through_outage(read)
         if not is_explained and clock() - changed_at > SETTLE_SECONDS and control.is_disturbed:
@@ -216,11 +218,11 @@ async def _poll(
             if job.ended:
                 return job
             is_explained = is_explained or bool(job.pause_reason(now_ms()))
-        if not is_explained and clock() - changed_at > QUIET_SECONDS:
-            is_explained = True
-            standstill = await _explain_standstill(fleet, before)
+        if not is_explained and clock() - max(changed_at, explained_at) > QUIET_SECONDS:
+            line, is_explained = await _explain_quiet(fleet, view or before, clock() - changed_at)
+            explained_at = clock()
             with ignoring_full_disk():
-                stderr().print(f"No progress for {QUIET_SECONDS:.0f} s. {standstill}")
+                stderr().print(line)
         await asyncio.sleep(POLL_SECONDS)
 
 
@@ -241,7 +243,12 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
     exit_with(with_fleet(work))
 
 
-async def _explain_standstill(fleet: Fleet, view: JobView | None) -> str:
+async def _explain_quiet(fleet: Fleet, view: JobView | None, seconds: float) -> tuple[str, bool]:
+    """Return a line on why nothing has happened, and whether that is a standstill."""
+    no_progress = f"No progress for {seconds:.0f} s."
     if view is None:
-        return "See `convoy doctor`"
-    return (await terminal_control().read_through_outage(lambda: with_absent_roles(fleet, view))).standstill
+        return f"{no_progress} See `convoy doctor`", True
+    known = await terminal_control().read_through_outage(lambda: with_absent_roles(fleet, view))
+    if line := normal_wait(known.job, known.observed, seconds):
+        return line, False
+    return f"{no_progress} {known.standstill}", True

@@ -35,11 +35,15 @@ class CommandOutputs:
     writer: ProposalWriter
     redact: Redact
 
+    def counting_installs(self, task: Task) -> CommandLog:
+        """Return a log that reports each run of `prepare` to a task's job. Only `recording` stores one."""
+        return CommandLog(on_prepare=partial(self._report_prepare, task))
+
     @asynccontextmanager
     async def recording(self, task: Task) -> AsyncIterator[CommandLog]:
         clock = asyncio.get_running_loop().time
         ends = clock() + task.deadline_seconds
-        log, seconds = CommandLog(on_prepare=partial(self._report_prepare, task)), STORE_SECONDS
+        log, seconds = self.counting_installs(task), STORE_SECONDS
         try:
             yield log
         except asyncio.CancelledError:
@@ -57,7 +61,9 @@ class CommandOutputs:
     async def _report_prepare(self, task: Task, reason: str) -> None:
         try:
             async with asyncio.timeout(REPORT_SECONDS):
-                await self.writer.report_delay(task, self.redact(reason), is_preparing=True)
+                await self.writer.report_prepare(
+                    task, self.redact(reason), is_gate=kind_of(task.work).is_shared
+                )
         except (Refused, Unavailable, TimeoutError) as error:  # the reason is in the output, too
             logger.warning("a run of prepare was not reported to job %s: %r", task.job_id, error)
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain
-from codeconvoy.orchestrator.views.gate import NAMES_SHOWN, describe_run
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.views.gate import NAMES_SHOWN, describe_elapsed, describe_run
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.excerpts import first_names
@@ -37,7 +37,8 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
     yield f"{len(gate.queue)} queued, {green}, {job.tally.failed_checks} sent back"
     for run in gate.running:
         commands = f": {plain(', '.join(run.commands))}" if run.commands else ""
-        yield f"{describe_run(job, run)}, for {duration(max(0, now - run.since) / 1000)}{commands}"
+        elapsed = describe_elapsed((now - run.since) / 1000, gate.usual_seconds)
+        yield f"{describe_run(job, run)}, for {elapsed}{commands}"
     if gate.red is not None:
         yield describe_red(gate)
     if gate.flaky:

@@ -172,7 +172,7 @@ def _preflight_warnings(old: TaskState | None, new: TaskState) -> Iterator[str]:
 def _prepare_runs(before: JobState | None, after: JobState) -> Iterator[str]:
     known = before.prepare_runs[-1].number if before and before.prepare_runs else 0
     for run in (run for run in after.prepare_runs if run.number > known):
-        state = after.tasks.get(run.task_id)
+        state = None if run.is_gate else after.tasks.get(run.task_id)
         what = f"{state.task.role} {plain(label_of(state))}".rstrip() if state else "gate"
         yield f"{what}: prepare runs: {short_line(run.reason)}"
 

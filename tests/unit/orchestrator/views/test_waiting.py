@@ -3,11 +3,12 @@
 import pytest
 
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Observations, WaitCause
+from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Observations, WaitCause, normal_wait
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.schemas.workspace.state import GateState, QueueEntry
+from codeconvoy.schemas.workspace.state import GateState, QueueEntry, RunningCheck
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -65,3 +66,19 @@ def test_a_queued_task_has_its_place_at_the_gate(world):
 def test_a_task_that_has_ended_waits_for_nothing(world):
     world.void(world.one(EditWork)[0], "refused\nat length")
     assert shown(world, absent_roles=["agent"]) == (None, "failed", "refused", "")
+
+
+@pytest.mark.parametrize(
+    ("usual", "elapsed", "absent", "line"),
+    [
+        (70.0, 61, (), "The gate is checking change 0, for 1 min 01 s (usually 1 min 10 s)"),
+        (0.0, 61, (), "The gate is checking change 0, for 1 min 01 s"),
+        (70.0, 141, (), ""),
+        (0.0, 301, (), ""),
+        (70.0, 61, ("runner",), ""),
+    ],
+)
+def test_a_check_within_its_usual_time_is_a_normal_wait(usual, elapsed, absent, line):
+    gate = GateState(running=(RunningCheck(run_id="r", head=0, tasks=(), since=0),), usual_seconds=usual)
+    observed = Observations(gate=gate, now=1000 * elapsed, absent_roles=absent)
+    assert normal_wait(JobState(job_id="j"), observed, 61) == line

@@ -320,7 +320,7 @@ def test_a_task_waits_while_the_fleet_is_away_and_its_job_is_told_why_once() -> 
 def test_a_task_without_a_job_reports_to_none() -> None:
     world = CrashingWorker(Agent(_raises(AgentError("unused"))))
     for job_id in ("", "j"):
-        asyncio.run(world.writer.report_delay(a_task(EditWork(), job_id=job_id), "why", is_preparing=True))
+        asyncio.run(world.writer.report_prepare(a_task(EditWork(), job_id=job_id), "why"))
     assert [fact.job_id for fact in world.log.facts] == ["j"]
 
 

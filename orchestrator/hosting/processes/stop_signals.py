@@ -39,11 +39,19 @@ def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None
     loop = asyncio.get_running_loop()
     written, read = socket.socketpair()
     is_told = False
+    being_noted: set[int] = set()
 
     def note(number: int, frame: FrameType | None) -> None:
         nonlocal is_told
         is_told = True
-        loop.call_soon_threadsafe(calls[number])
+        # A signal can interrupt its own handler, and a flood of them would overflow the stack.
+        if number in being_noted:
+            return
+        being_noted.add(number)
+        try:
+            loop.call_soon_threadsafe(calls[number])
+        finally:
+            being_noted.discard(number)
 
     with written, read:
         written.setblocking(False)

@@ -16,7 +16,7 @@ COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup demo quick test test-all test-extended test-outside programs services explore agents soak bench picture reference docs check lock clean
+.PHONY: help setup demo quick test test-all test-extended programs services explore agents soak bench picture reference docs check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
@@ -34,21 +34,17 @@ demo: $(VENV)/.runtime ## modernise a real package with a fleet of agents (BROKE
 quick: check ## run the checks, and the tests that need only Python and git
 	$(BIN)/python -m tests.run quick
 
-test: check ## run the checks, and the tests on a real Kafka, Redis and sandbox, without their repeats
+test: check ## run the checks, the fast tests, and a few jobs on a real Kafka, Redis and sandbox
 	@$(INSTALL) bwrap
 	$(BIN)/python -m tests.run test
 
-test-all: programs test test-extended test-outside ## run every test: `make test` and the next two
+test-all: programs test test-extended ## run every test
 
-test-extended: $(VENV)/.dev ## run only the repeats: further seeds and variants, and each benchmark at its smallest size
-	@$(INSTALL) bwrap
+test-extended: programs ## run only the tests that `make test` leaves out
+	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -
 	$(BIN)/python -m tests.run extended
 
-test-outside: programs ## run only the tests with coding agents, Chromium, Gitea, Kubernetes and other programs
-	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -
-	$(BIN)/python -m tests.run outside
-
-# `make test` uses the Valkey of the product's wheels, and `make test-outside` the system's Redis.
+# `make test` uses the Valkey of the product's wheels, and `make test-extended` the system's Redis.
 programs: $(VENV)/.dev ## install the outside programs that tests need
 	@$(INSTALL) redis-server $$($(BIN)/python -m tests.support.runner.needs)
 

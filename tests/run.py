@@ -1,9 +1,10 @@
 """Runs the suites side by side with pytest, for `make quick`, `make test` and `make test-all`.
 
-    python -m tests.run quick|test|extended|outside [pytest options]
+    python -m tests.run quick|test|extended [pytest options]
 
-A suite's output is printed when it ends, and the progress twice a minute. Last come the time of each suite,
-the slowest tests, the failures, the tests that were left out, and the counts. A skipped test is a failure.
+A suite's output is printed when it ends, and the progress twice a minute. Last come the time of each suite
+and the slowest tests, with their fixtures. Then the failures, the tests that were left out, and the counts.
+A skipped test is a failure.
 """
 
 import os
@@ -28,22 +29,19 @@ from tests.support.runner.search_path import search_path
 from tests.support.runner.short_reports import shorten_line
 from tests.support.servers.services import shared_services
 
+_EXTENDED = f"extended or {' or '.join(OUTSIDE)}"
 SELECTIONS = {
     "quick": f"not (extended or {' or '.join(NEEDS)})",
-    "test": f"not (extended or {' or '.join(OUTSIDE)})",
-    "extended": f"extended and not ({' or '.join(OUTSIDE)})",
-    "outside": " or ".join(OUTSIDE),
+    "test": f"not ({_EXTENDED})",
+    "extended": _EXTENDED,
 }
-"""Expressions of markers. Each test is in exactly one of `test`, `extended` and `outside`."""
-_BY_FILE = ("-n", "2", "--dist", "loadfile")
-"""For tests that wait for other programs: two at once use the time. The fixtures of a file are made once."""
-TRACKS: Sequence[Mapping[str, Sequence[str]]] = (
-    {"faults": (), "unit": _BY_FILE},
-    {"contract": (), "e2e": ()},
-    {"integration": _BY_FILE, "sandbox": ()},
-    {"property": ("-n", "auto"), "simulation": ()},
-)
-"""Suites with their options. Tracks run side by side, and the suites of a track one after the other."""
+"""Expressions of markers. Each test is in exactly one of `test` and `extended`."""
+SUITES = ("unit", "e2e", "integration", "faults", "contract", "sandbox", "simulation", "property")
+"""The order in which suites start. The last ones are short and never wait, so no core is idle at the end."""
+SUITES_AT_ONCE = 3
+"""Most fleets wait for much of their time, so it takes more tests than cores to keep the cores busy."""
+WORKERS = ("--numprocesses", str(max(2, (os.cpu_count() or 1) // 3)), "--dist", "loadfile")
+"""The processes of one suite. A file stays in one process, so that its fixtures are made once."""
 PROGRESS_SECONDS = 30
 SILENT_SECONDS = 1_800
 """A suite without a new result for so long hangs outside of a test: pytest ends a test after half of it."""
@@ -66,27 +64,26 @@ class Suites:
     hung: set[str] = field(default_factory=set)
     interrupted: Event = field(default_factory=Event)
 
-    def run(self, track: Mapping[str, Sequence[str]]) -> None:
-        """Run the suites of a track, and print the output of each that had a test to run."""
-        for suite, options in track.items():
-            if self.interrupted.is_set():
-                return
-            log, results = self.directory / f"{suite}.log", f"--results={self.directory / suite}"
-            argv = [sys.executable, "-m", "pytest", f"tests/{suite}", results, *options, *self.options]
-            with log.open("wb") as output:
-                # In its own session, pytest gets one SIGINT from here, whichever signal ends the run.
-                process = subprocess.Popen(
-                    argv,
-                    env=self.environment,
-                    stdin=subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=output,
-                    start_new_session=True,
-                )
-            self._wait(suite, process)
-            self.statuses[suite] = process.returncode
-            if process.returncode != _NONE_SELECTED:
-                print(f"\n===== {suite} =====\n{log.read_text(errors='replace')}", end="", flush=True)
+    def run(self, suite: str) -> None:
+        """Run a suite, and print its output if it had a test to run."""
+        if self.interrupted.is_set():
+            return
+        log = self.directory / f"{suite}.log"
+        results = f"--results={self.directory / suite}"
+        with log.open("wb") as output:
+            # In its own session, pytest gets one SIGINT from here, whichever signal ends the run.
+            process = subprocess.Popen(
+                [sys.executable, "-m", "pytest", f"tests/{suite}", results, *self.options],
+                env=self.environment,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
+        self._wait(suite, process)
+        self.statuses[suite] = process.returncode
+        if process.returncode != _NONE_SELECTED:
+            print(f"\n===== {suite} =====\n{log.read_text(errors='replace')}", end="", flush=True)
 
     def _wait(self, suite: str, process: subprocess.Popen[bytes]) -> None:
         """Wait for the end of a suite. Stop it if it hangs, or if the run is interrupted."""
@@ -101,7 +98,7 @@ class Suites:
 
     def results(self) -> dict[str, list[Result]]:
         """Return the results of each suite so far."""
-        found = {suite: read_results(self.directory / suite) for track in TRACKS for suite in track}
+        found = {suite: read_results(self.directory / suite) for suite in SUITES}
         for suite, status in list(self.statuses.items()):
             hang = f"pytest had no result for {SILENT_SECONDS} s, and was stopped"
             if problem := hang if suite in self.hung else find_problem(status, found[suite]):
@@ -158,7 +155,7 @@ def left_out(suites: Mapping[str, Sequence[Result]]) -> Iterator[str]:
                 product.append(result.needs)
     for target, kind, tests in (
         ("test", "tests that need", product),
-        ("test-all", "further seeds, variants and benchmarks in", extended),
+        ("test-all", "slower tests in", extended),
         ("test-all", "tests that need", outside),
     ):
         if tests:
@@ -169,7 +166,7 @@ def left_out(suites: Mapping[str, Sequence[Result]]) -> Iterator[str]:
 
 def summary(suites: Mapping[str, Sequence[Result]], selection: str, seconds: float) -> Iterator[str]:
     """Yield the lines that are printed last."""
-    yield "\nsuite        time of its tests"
+    yield "\nsuite        time of its tests and fixtures"
     for suite, own in suites.items():
         if any(result.outcome != "deselected" for result in own):
             yield f"{suite:<12} {sum(result.seconds for result in own):7.1f} s  {counts(own)}"
@@ -190,37 +187,35 @@ def summary(suites: Mapping[str, Sequence[Result]], selection: str, seconds: flo
     yield f"{counts(results)} in {seconds:.0f} s"
 
 
-def run_tracks(suites: Suites, begun: float) -> None:
-    """Run all tracks to their end, and print the progress meanwhile."""
-    with ThreadPoolExecutor(len(TRACKS)) as threads:
+def run_suites(suites: Suites, begun: float) -> None:
+    """Run all suites to their end, and print the progress meanwhile."""
+    with ThreadPoolExecutor(SUITES_AT_ONCE) as threads:
         try:
-            tracks = [threads.submit(suites.run, track) for track in TRACKS]
-            while wait(tracks, PROGRESS_SECONDS).not_done:
+            runs = [threads.submit(suites.run, suite) for suite in SUITES]
+            while wait(runs, PROGRESS_SECONDS).not_done:
                 print(progress(suites.results(), time.monotonic() - begun), flush=True)
         except KeyboardInterrupt:
             print(f"\nStopping the tests, which takes at most {TEARDOWN_SECONDS} s.", flush=True)
             raise
         finally:
             suites.interrupted.set()
-    for track in tracks:
-        track.result()
+    for run in runs:
+        run.result()
 
 
 def main(selection: str, *options: str) -> int:
     """Run the selected tests of all suites, and return the exit status."""
     begun = time.monotonic()
     interrupt_on_signals()
-    if selection != "outside":
+    if selection != "extended":
         os.environ["PATH"] = search_path()  # the servers are then those of the product's wheels
     with TemporaryDirectory(prefix="convoy-tests-") as name, ExitStack() as stack:
         environment = dict(os.environ)
         if selection != "quick":
             print("Starting Kafka and Redis. The first run downloads Kafka.", flush=True)
             environment |= stack.enter_context(shared_services(Path(name)))
-            # Property tests and simulations never wait, so they leave half of the cores to the fleets.
-            environment.setdefault("PYTEST_XDIST_AUTO_NUM_WORKERS", str(max(1, (os.cpu_count() or 1) // 2)))
-        suites = Suites(Path(name), ("-m", SELECTIONS[selection], *options), environment)
-        run_tracks(suites, begun)
+        suites = Suites(Path(name), ("-m", SELECTIONS[selection], *WORKERS, *options), environment)
+        run_suites(suites, begun)
         results = suites.results()
     print(*summary(results, selection, time.monotonic() - begun), sep="\n")
     outcomes = {result.outcome for own in results.values() for result in own}

@@ -2,7 +2,6 @@
 
 import logging
 import multiprocessing
-import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 
@@ -20,21 +19,20 @@ def _begin() -> None:
 
 @pytest.fixture(scope="session")
 def pool() -> Iterator[ProcessPoolExecutor]:
-    """Processes for simulations, as many as `pytest -n auto` would start."""
+    """Processes for simulations, one for each core."""
     context = multiprocessing.get_context("spawn")
-    size = os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS") or os.cpu_count() or 1
-    pool = ProcessPoolExecutor(int(size), context, _begin)
+    pool = ProcessPoolExecutor(mp_context=context, initializer=_begin)
     yield pool
     pool.shutdown(cancel_futures=True)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def verdict_of(request: pytest.FixtureRequest, pool: ProcessPoolExecutor) -> Callable[[str, int], Verdict]:
-    """The verdict on a seed of a world; all that this session will ask for are begun at once."""
+    """The verdict on a seed of a world; all that this file will ask for are begun at once."""
     runs: dict[tuple[str, int], Future[Verdict]] = {}
     for item in request.session.items:
         params = getattr(getattr(item, "callspec", None), "params", {})
         world, seed = params.get("world"), params.get("seed")
-        if isinstance(world, str) and isinstance(seed, int):
+        if item.path == request.path and isinstance(world, str) and isinstance(seed, int):
             runs[world, seed] = pool.submit(simulate, world, seed)
     return lambda world, seed: runs[world, seed].result()

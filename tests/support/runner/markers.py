@@ -10,6 +10,8 @@ from codeconvoy.workers.isolation.toolchains import toolchains
 from tests.support.runner.needs import BY_FIXTURE, BY_SUITE, NEEDS, PRODUCT
 from tests.support.runner.search_path import missing_programs, program_folder, search_path
 
+SLOW_SUITES = ("e2e", "faults", "integration", "sandbox")
+"""Their tests start fleets or sandboxes, so `make test` runs only those with the marker `smoke`."""
 _LAST_ON_PATH = toolchains._LAST_ON_PATH
 
 
@@ -19,16 +21,20 @@ def needs_of(item: pytest.Item) -> frozenset[str]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register `extended`, and a marker for each need."""
-    config.addinivalue_line("markers", "extended: repeats what other tests cover; left to `make test-all`")
+    """Register `extended`, `smoke`, and a marker for each need."""
+    config.addinivalue_line("markers", "extended: a slow test or a further seed; left to `make test-all`")
+    config.addinivalue_line("markers", "smoke: one of the few tests of a slow suite that `make test` runs")
     for name in NEEDS:
         target = "test" if name in PRODUCT else "test-all"
         config.addinivalue_line("markers", f"{name}: a need of the test; `make {target}` provides it")
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark a test with the needs of its suite and of its fixtures."""
+    """Mark a test with the needs of its suite and of its fixtures, and as `extended` if its suite is slow."""
     tests = item.config.rootpath / "tests"
+    is_slow = any(item.path.is_relative_to(tests / suite) for suite in SLOW_SUITES)
+    if is_slow and item.get_closest_marker("smoke") is None:
+        item.add_marker("extended")
     by_suite = [needs for suite, needs in BY_SUITE.items() if item.path.is_relative_to(tests / suite)]
     by_fixture = [BY_FIXTURE.get(name, ()) for name in getattr(item, "fixturenames", ())]
     for need in {need for needs in (*by_suite, *by_fixture) for need in needs}:

@@ -25,7 +25,10 @@ def services(data):
     finally:
         Path("services-stopped").touch()
 
-run.shared_services, run.TRACKS = services, [{"unit": (), "sandbox": ()}]
+run.shared_services = services
+run.SUITES = ("unit", "sandbox")
+run.SUITES_AT_ONCE = 1
+run.WORKERS = ()
 run.main("test")
 """
 EXPLORE = """

@@ -40,8 +40,8 @@ def summary(tmp_path, monkeypatch):
         plugins = "xdist.plugin,tests.support.runner.markers,tests.support.runner.results"
         environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_PLUGINS": plugins}
         environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
-        suites = run.Suites(tmp_path, ("-m", run.SELECTIONS[selection]), environment)
-        suites.run({"unit": options})
+        suites = run.Suites(tmp_path, ("-m", run.SELECTIONS[selection], *options), environment)
+        suites.run("unit")
         return list(run.summary(suites.results(), selection, 0))
 
     return summarize
@@ -51,14 +51,14 @@ def summary(tmp_path, monkeypatch):
 def test_the_tests_that_were_left_out_are_named_with_their_target(summary, options):
     assert summary("quick", options=options)[-4:] == [
         "left to `make test`: 1 tests that need redis (1)",
-        "left to `make test-all`: 1 further seeds, variants and benchmarks in unit (1)",
+        "left to `make test-all`: 1 slower tests in unit (1)",
         "left to `make test-all`: 2 tests that need node (2)",
         "1 passed, 0 failed in 0 s",
     ]
 
 
 def test_ci_runs_each_test_once(summary, tmp_path):
-    steps = re.findall(r"^step (test.*)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    steps = re.findall(r"^step make (test\S*)", (ROOT / ".ci/run").read_text(), re.MULTILINE)
     selected = []
     for step in steps:
         summary(step.removeprefix("test-"), options=["--collect-only"])
@@ -91,6 +91,19 @@ def test_whatever_does_not_pass_is_a_failure(summary, more, message, counts):
     assert message in lines[lines.index("\nfailures") + 1] and lines[-1].startswith(counts)
 
 
+@pytest.mark.parametrize("options", [(), ("-n", "1")])
+def test_the_time_of_a_test_includes_its_fixtures_once(summary, tmp_path, options):
+    (tmp_path / "conftest.py").write_text(
+        "import pytest\n"
+        "@pytest.hookimpl(wrapper=True)\n"
+        "def pytest_runtest_makereport():\n"
+        "    report = yield\n"
+        "    report.duration = {'setup': 100, 'call': 20, 'teardown': 3}[report.when]\n"
+        "    return report\n"
+    )
+    assert "  123.0 s  tests/unit/test_it.py::test_plain" in summary("quick", options=options)
+
+
 def test_a_suite_that_hangs_outside_of_a_test_is_stopped(summary, monkeypatch):
     monkeypatch.setattr(run, "SILENT_SECONDS", 1)
     lines = summary("test", "import signal; signal.pause()")
@@ -107,5 +120,4 @@ def test_the_repository_of_a_git_hook_is_hidden_from_the_tests(monkeypatch):
 def test_every_folder_with_tests_is_run_once():
     root = ROOT / "tests"
     folders = {path.relative_to(root).parts[0] for path in root.rglob("test_*.py")}
-    suites = [suite for track in run.TRACKS for suite in track]
-    assert sorted(suites) == sorted(folders - {"agents", "data"})  # `make agents` runs those
+    assert sorted(run.SUITES) == sorted(folders - {"agents", "data"})  # `make agents` runs those

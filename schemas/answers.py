@@ -83,3 +83,7 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """See `CheckFailed.has_revealed`."""
     is_overdue: bool = False
     """See `CheckFailed.is_overdue`."""
+    is_free: bool = False
+    """See `CheckFailed.is_free`."""
+    is_head_red: bool = False
+    """See `CheckFailed.is_head_red`."""

@@ -206,15 +206,3 @@ class UnreadableFinder(ConvoyError):
     def __init__(self, reason: str, remedy: str = "Try the command with `convoy shell`") -> None:
         super().__init__(f"{reason}. {remedy}")
         self.reason, self.remedy = reason, remedy
-
-
-class DownloadFailed(AgentError):
-    """A `prepare` has failed because of the network, in every attempt. No edit is to blame."""
-
-    def __init__(self, failure: str, cause: str) -> None:
-        self.remedy = (
-            f"The network or a package index failed ({cause}), and retries of `prepare` did not help. "
-            "Check the connection and the mirror settings, then try again"
-        )
-        super().__init__(f"{failure}\n{self.remedy}")
-        self.failure, self.cause = failure, cause

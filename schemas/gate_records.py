@@ -8,9 +8,14 @@ from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.services import ServiceSpec
 
 FLAKY_CHECK = "the check has failed and then passed on the same files"
+RED_HEAD = "the check fails without any change"
 OVERDUE_ADVICE = (
     "If your change makes the check hang, correct that. If it is meant to be this slow, keep the change as "
     "it is, and just say so. In both cases, the next run gets much more time. The end of its output:"
+)
+SLOW_ADVICE = (
+    "If your change makes the check hang, correct that. If it is meant to be this slow, keep the change "
+    "exactly as it is, and just say so: it then gets much more time."
 )
 
 
@@ -52,7 +57,7 @@ class Basis(StrEnum):
     NO_NEW_FAILURES = "no_new_failures"
     """The head is red, and each test that fails with the batch also fails without it."""
     UNCHECKED = "unchecked"
-    """The head is red and has no test report, so the check can't judge the batch."""
+    """The workspace has never passed and has no test report, so nothing can judge the batch."""
     INFERRED = "inferred"
     """Only in older logs: some commands of the check were left out, so the batch is not green."""
 
@@ -97,6 +102,10 @@ class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """With `misses_quota`: the change may land, but its agent first gets the few problems that it reveals."""
     is_overdue: bool = False
     """The check has not failed, but was stopped since it took far longer than usual. The author is asked."""
+    is_free: bool = False
+    """The author is shown a failure that may not be its fault, which costs no round."""
+    is_head_red: bool = False
+    """The check keeps failing without any change, so nobody is blamed, and the proposal's job ends."""
 
 
 class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):

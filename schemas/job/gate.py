@@ -6,10 +6,11 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.deprecated.unmerged_paths import names_in_reason
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
-from codeconvoy.schemas.gate_records import OVERDUE_ADVICE, GateSettings
+from codeconvoy.schemas.gate_records import OVERDUE_ADVICE, SLOW_ADVICE, GateSettings
 from codeconvoy.schemas.job.campaign.progress import Pilot
-from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, TaskEvent, TaskState
+from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Dispatch, Step
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import JobMode, JobSpec
 from codeconvoy.schemas.reasons import FailsAtGate, Reason
@@ -52,6 +53,14 @@ def gate_task(workspace: str, job_id: str, queued: Queued) -> Task:
     )
 
 
+def expects_proposals(job: JobState) -> bool:
+    """Return whether an agent of a job works on a change, or that change is being merged or reviewed."""
+    on_the_way = (TaskStatus.DISPATCHED, TaskStatus.MERGING, TaskStatus.HELD)
+    return any(
+        state.status in on_the_way and kind_of(state.task.work).is_authored for state in job.tasks.values()
+    )
+
+
 def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
     """Wait for the gate, unless the fact is older than the round's last merge or place in the queue."""
     # A closed job has no deadline to end this wait, and nothing of it can join the queue.
@@ -87,7 +96,9 @@ def check_feedback(answer: Answer, *, is_final: bool) -> Reason:
     """Explain why the gate has sent a proposal back: to its author or, more briefly, to the job's user."""
     output = last_lines(answer.check_output, MAX_REASON_CHARS // 2) if is_final else answer.check_output
     if answer.is_overdue and not is_final:
-        return f"{answer.check_cause}\n{OVERDUE_ADVICE}\n\n{output}"
+        # In older logs, a corrected change also got more time.
+        advice = f"{SLOW_ADVICE} The end of its output:" if answer.is_free else OVERDUE_ADVICE
+        return f"{answer.check_cause}\n{advice}\n\n{output}"
     if answer.misses_quota or answer.is_overdue:
         return f"{answer.check_cause}\n{output}"
     return FailsAtGate(answer.check_cause, answer.failed_tests, output)

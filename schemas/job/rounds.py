@@ -11,7 +11,7 @@ from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
 from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.deadlines import current
 from codeconvoy.schemas.job.earlier_votes import after_round
-from codeconvoy.schemas.job.ends import end_by_budget
+from codeconvoy.schemas.job.ends import end_by_budget, give_up
 from codeconvoy.schemas.job.escalation import can_escalate, escalate
 from codeconvoy.schemas.job.gate import check_feedback, conflict_advice
 from codeconvoy.schemas.job.parallel import is_paused, queue_paused
@@ -219,11 +219,17 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
 
 def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     """Have the author mend a proposal that breaks the check. That costs a round."""
+    if answer.is_head_red:  # the task gets no feedback, so that a retry just goes on with its draft
+        _fail_without_blame(step, state, answer.check_cause)
+        return
     if answer.has_revealed:
         step.send_again(shown_revealed(state), check_feedback(answer, is_final=False))
         return
     if answer.is_overdue and step.can_retry(state := asked_about_delay(state)):
         step.send_again(state, check_feedback(answer, is_final=False))
+        return
+    if answer.is_free and step.can_retry(state.with_free_round()):
+        step.send_again(after_failed_check(state).with_free_round(), check_feedback(answer, is_final=False))
         return
     step.count(failed_checks=1)
     feedback = check_feedback(answer, is_final=not (step.can_retry(state) or can_escalate(step, state)))
@@ -233,6 +239,12 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
         step.ask_person(state, feedback)
     else:
         _fail(step, state, feedback)
+
+
+def _fail_without_blame(step: Step, state: TaskState, reason: str) -> None:
+    """End a job of which nothing can land. Its agents are stopped, and their drafts stay."""
+    step.move(state, TaskEvent.CANCELLED, reason=reason)
+    give_up(step, JobStatus.FAILED, reason)
 
 
 def _on_weakened(step: Step, state: TaskState, answer: Answer) -> None:

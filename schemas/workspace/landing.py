@@ -467,7 +467,11 @@ def _on_check_failed(
         check_cause=failed.cause[:MAX_REASON_CHARS],
         failed_tests=failed.failed_tests,
         is_overdue=failed.is_overdue,
+        is_free=failed.is_free,
+        is_head_red=failed.is_head_red,
     )
+    if failed.is_head_red:
+        answer = msgspec.structs.replace(answer, reason=answer.check_cause)
     if failed.misses_quota:
         answer = msgspec.structs.replace(
             answer, reason=answer.check_cause, misses_quota=True, has_revealed=failed.has_revealed

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from codeconvoy.schemas.errors import AgentError, DownloadFailed
+from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.isolation.sandbox import addresses
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
@@ -134,18 +134,16 @@ def test_a_failed_download_is_retried_on_a_fresh_checkout(project, mirror):
     statuses, command = mirror
     statuses += [503, 429, 200]
     _, second, third = reasons(project, command)
-    assert "503); attempt 2 of 3" in second
-    assert "429); attempt 3 of 3" in third
+    assert "503: Service Unavailable); attempt 2 of 3" in second
+    assert "429: Too Many Requests); attempt 3 of 3" in third
 
 
-@pytest.mark.parametrize("answers", [[404], [503, 503, 502]])
-def test_retries_end_and_a_missing_package_gets_none(project, mirror, answers):
+def test_retries_end_and_do_not_depend_on_the_wording(project, mirror):
     statuses, command = mirror
-    statuses += [*answers, 200]
-    with pytest.raises(AgentError, match=f"HTTP Error {answers[-1]}") as raised:
+    statuses += [404, 503, 502, 200]
+    with pytest.raises(AgentError, match="HTTP Error 502"):
         project.prepare(command)
     assert statuses == [200]
-    assert isinstance(raised.value, DownloadFailed) == (answers != [404])
 
 
 def test_the_preflight_names_the_network_and_the_retries(project, mirror):
@@ -166,17 +164,16 @@ def test_a_name_server_that_does_not_answer_is_a_failure_of_the_network(project,
     monkeypatch.setattr(preparation, "RETRY_SECONDS", (0, 0))
     monkeypatch.setattr(addresses, "_look_up", look_up)
     project.preparations = preparation.Preparations(project.root)  # without this machine's proxy
-    with pytest.raises(DownloadFailed, match="no answer"):
+    with pytest.raises(AgentError, match="no answer") as raised:
         project.prepare("python3 -c 'import urllib.request as r; r.urlopen(\"http://index.test/\")'")
+    assert raised.value.may_be_outage
 
 
-def test_a_package_without_versions_is_retried_but_may_be_an_edits_fault(project, monkeypatch):
-    monkeypatch.setattr(preparation, "RETRY_SECONDS", (0, 0))
+def test_a_prepare_that_has_not_used_the_network_is_not_retried(project):
     log = CommandLog()
-    with pytest.raises(AgentError, match="no such package, or the package index is down") as raised:
-        asyncio.run(project.preparations.get("echo '(from versions: none)'; false", project.tree(), log=log))
-    assert not isinstance(raised.value, DownloadFailed)
-    assert b"attempt 3 of 3" in log.content()
+    with pytest.raises(AgentError, match="Service Unavailable"):
+        asyncio.run(project.preparations.get("echo 503 Service Unavailable; false", project.tree(), log=log))
+    assert b"attempt" not in log.content()
 
 
 def test_a_reused_prepare_is_one_line_of_the_output(project):

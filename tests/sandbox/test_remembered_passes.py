@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.schemas.errors import DownloadFailed, Unavailable
+from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
@@ -17,8 +17,8 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, read_commit
+from codeconvoy.workers.tasks.checks import time_limits
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands import preparation
 from codeconvoy.workers.tasks.checks.commands.passes import VALID_SECONDS, Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
@@ -42,16 +42,12 @@ def project(tmp_path: Path) -> Project:
     return Project(tmp_path, FILES)
 
 
-def check(
-    project, command, tree=None, reuse=Reuse.SAME_TREE, stops_early=False, job="", fresh=False, **setup
-):
+def check(project, command, tree=None, reuse=Reuse.SAME_TREE, job="", fresh=False, **setup):
     line = command if isinstance(command, str) else dict(command)
     commands = SnapshotCommands(
         project.preparations, CheckSetup(check=line, **setup), job_id=job, is_fresh=fresh
     )
-    return asyncio.run(
-        run_check(commands, tree or project.tree(), WAIT_SECONDS, reuse, stops_early=stops_early)
-    )
+    return asyncio.run(run_check(commands, tree or project.tree(), WAIT_SECONDS, reuse))
 
 
 def test_a_pass_counts_only_for_the_same_files_command_and_environment(project: Project) -> None:
@@ -170,10 +166,10 @@ def test_an_outdated_install_blames_no_agent(project: Project) -> None:
     assert "flaky or a cache was outdated" in warnings[0]
 
 
-def test_the_first_failure_stops_a_command_that_runs_beside_it(project: Project) -> None:
-    ended = check(project, {"slow": "sleep 9999", "lint": "echo unused import; exit 3"}, stops_early=True)
-    assert (ended.exit_code, ended.timed_out, ended.output) == (3, False, "[lint failed]\nunused import")
-    assert ended.is_incomplete
+def test_a_failure_stops_no_other_command(project: Project) -> None:
+    ended = check(project, {"lint": "echo unused; exit 3", "types": "true", "test": "echo wrong; false"})
+    assert ended.output == "[lint failed]\nunused\n\n[test failed]\nwrong"
+    assert ended.failed_commands == {"lint", "test"}
 
 
 @pytest.mark.parametrize("broken", ["no-such-linter .", "if lint"])
@@ -185,20 +181,18 @@ def test_the_preflight_finds_a_command_that_cannot_start_among_others(project: P
     assert not found.executed and found.reason.startswith("the check can't start")
 
 
-def test_the_quickest_command_starts_first(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0})
-    check(project, {"slow": "true"})
-    commands = SnapshotCommands(project.preparations, CheckSetup(check={"slow": "true", "new": ":"}))
-    asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE))
-    assert commands.log.content().startswith(b"=== new on the base commit")
-
-
 def test_one_command_writes_the_report_in_which_the_others_count_as_tests(project: Project) -> None:
     report = check(project, {"lint": "false", "test": REPORT}, check_report="junit.xml").junit
     assert ([*map(str, report.passed)], [*map(str, report.failed)]) == (["a::adds"], ["check::lint"])
     assert check(project, {"lint": "true", "test": REPORT}, check_report="junit.xml").exit_code == 0
     without = check(project, {"lint": "true"}, check_report="junit.xml")
     assert without.exit_code == 1 and "none of its commands wrote a report" in without.output
+
+
+@pytest.fixture
+def no_patience(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(time_limits, "PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(time_limits, "MIN_PAUSE_SECONDS", 0)
 
 
 def gate_with(tmp_path: Path, prepare: str, content: bytes):
@@ -210,7 +204,7 @@ def gate_with(tmp_path: Path, prepare: str, content: bytes):
     world.imported(check="true", gate=settings)
     log, files = world.log, FileReader(world.log, world.cache)
     checker = SandboxChecker(snapshots := Snapshots(files), Preparations(world.cache))
-    with suppress(DownloadFailed):
+    with suppress(AgentError):
         asyncio.run(checker.preparations.get(prepare, asyncio.run(snapshots.read("w", 0)), inputs=("web/",)))
     log.add(world.record(HeadChecked(head=0, passed=True), ""))
     before, after = (Entry(blob=blob_id(one)) for one in (FILES["api/a.py"], content))
@@ -221,6 +215,7 @@ def gate_with(tmp_path: Path, prepare: str, content: bytes):
     return Gate(files, log, RecordedChecks(checker, world.access.writer), snapshots=snapshots), log
 
 
+@pytest.mark.usefixtures("no_patience")
 @pytest.mark.parametrize(("content", "changes"), [(b"x = 2\n", 1), (b"broken\n", 0)])
 def test_a_change_that_only_breaks_a_new_install_goes_back(
     tmp_path: Path, content: bytes, changes: int
@@ -234,9 +229,10 @@ def test_a_change_that_only_breaks_a_new_install_goes_back(
     )
 
 
-def test_the_gate_waits_for_the_end_of_an_outage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(preparation, "RETRY_SECONDS", ())
-    gate, log = gate_with(tmp_path, "! echo 503 Service Unavailable", b"x = 2\n")
-    with pytest.raises(Unavailable, match="download"):
-        asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))
-    assert (len(log.workspace.gate.queue), log.workspace.gate.red) == (1, None)
+@pytest.mark.usefixtures("no_patience")
+def test_nothing_lands_while_the_head_cannot_be_installed(tmp_path: Path) -> None:
+    gate, log = gate_with(tmp_path, "! echo no index", b"x = 2\n")
+    asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))
+    assert log.workspace.changes == 0
+    answer = log.workspace.round("t").answer
+    assert answer.reason == "the check fails without any change: prepare failed: no index"

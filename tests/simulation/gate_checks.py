@@ -30,7 +30,7 @@ def _replay(fleet: SimulatedGatedFleet) -> Iterator[str]:
             originals[raw.offset] = payload
             if verdict.changed and record.job_id:
                 yield from _landing(fleet, line, payload)
-        elif isinstance(payload, CheckFailed) and not verdict.is_repeat:
+        elif isinstance(payload, CheckFailed) and not (verdict.is_repeat or payload.is_head_red):
             head = [line.contents[entry.blob] for entry in line.trees[-1].values()]
             own = [edit.content or b"" for edit in originals[payload.proposal].edits]
             if failing_tests(head + own) == failing_tests(head) and not fleet.flakiness:

@@ -25,9 +25,9 @@ from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.git.workspace_access import PEOPLE, files_after
 from codeconvoy.workers.tasks.task_handler import Executor
 from tests.simulation.fleet import SimulatedFleet

@@ -26,7 +26,8 @@ from codeconvoy.workers.detector.answers import fact_of
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.runtime.projection.contents import Blobs, Contents
 from codeconvoy.workers.runtime.projection.task_records import TaskRecords
-from codeconvoy.workers.tasks.checks.gate.search import BlameFirst, Evidence, RunChecks
+from codeconvoy.workers.tasks.checks.gate.evidence import Evidence
+from codeconvoy.workers.tasks.checks.gate.search import RunChecks, SendBack
 from tests.simulation.world import NEVER
 
 _fold, _settle = landing.fold, landing._settle
@@ -65,10 +66,10 @@ def forget_answer(
     return workspace, _settle(workspace, record, known, answer)[1]
 
 
-def blame_for_two_failures(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | BlameFirst:
+def blame_for_two_failures(evidence: Evidence) -> RunChecks | SendBack:
     """Relies on a pass of the head, however old it is."""
-    alone = evidence.whole_runs(1)
-    return BlameFirst(alone[-1]) if len(alone) >= 2 else RunChecks((1,))
+    alone = evidence.verdicts(1)
+    return SendBack(alone[-1]) if len(alone) >= 2 else RunChecks((1,))
 
 
 async def read_nothing(contents: Contents, workspace: str, offset: int) -> Blobs:
@@ -139,7 +140,7 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
         {"codeconvoy.schemas.gate_records.Stamp.is_green": True}, ["_gate"], world="gate"
     ),
     "blame without checking the head": FleetBug(
-        {"codeconvoy.workers.tasks.checks.gate.search._prove": blame_for_two_failures},
+        {"codeconvoy.workers.tasks.checks.gate.search._judge_first": blame_for_two_failures},
         ["_gate"],
         world="gate",
     ),

@@ -19,8 +19,6 @@ class Fault(Enum):
     """A shell or a build tool has given up before any test."""
     ENVIRONMENT = auto()
     """The tests need something that the user's shell has, a sandbox lacks, and no agent can add."""
-    OUTAGE = auto()
-    """A download of `prepare` has failed, and may succeed next time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,8 +36,6 @@ class Sighting:
     """A symptom in an output."""
 
     line: str
-    words: str
-    """The part of the line that matches."""
     need: str
     remedy: str
 
@@ -54,8 +50,6 @@ NETWORK_REMEDY = (
     "Checks have no network. Download what they need with `prepare` (--prepare), "
     f"replace a server by {_INSTEAD}"
 )
-NO_VERSIONS = "from versions: none"
-"""pip prints this if its index answers with an error, but also if the package does not exist."""
 
 _SHELL = r"^(?:\S*/)?(?:ba|da)?sh: (?:-c: )?(?:(?:line )?\d+: )?"
 _VARIABLE = r"""['"`$]?\b([A-Z][A-Z\d_]{2,})\b['"`]?"""
@@ -129,16 +123,6 @@ SYMPTOMS = (
         "If it is the address of a server, add [services.NAME] to convoy.toml instead",
         "the variable {name}",
     ),
-    Symptom(
-        Fault.OUTAGE,
-        r"(?i)can't connect(?= to)|\bE(?:CONN[A-Z]+|(?:SOCKET)?TIMEDOUT|AI_AGAIN|NETUNREACH|429|50[0234])\b"
-        r"|connection (?:was )?(?:reset|refused|aborted|closed|broken)|socket hang up|unexpected EOF"
-        r"|(?:read|operation|request|connect(?:ion)?|i/o|handshake) ?timed? ?out|IncompleteRead|early EOF"
-        r"|failure in name resolution|spurious network error|premature end of|service unavailable|bad gateway"
-        r"|too many (?:requests|\d+ error)"
-        r"|(?:HTTP\S*|status|code|error|response|got)\W{1,4}(?:429|50[0234])\b",
-    ),
-    Symptom(Fault.OUTAGE, NO_VERSIONS),
 )
 """The first row that matches any line counts."""
 
@@ -153,7 +137,6 @@ _QUOTATION = re.compile(
 _HEADING = re.compile(r"=+ (?:FAILURES|ERRORS|warnings summary) =+$")
 _LAST_HEADING = re.compile(r"=+ short test summary info =+$|(?:=+ )?\d+ (?:failed|passed|errors?)\b.* in \d")
 _ENVIRON = re.compile(r"<frozen os>|/os\.py\b|\benviron\b")
-_LASTING = re.compile(r"(?i)certificate verify failed|is not a public web server")
 
 
 def find_symptom(fault: Fault, output: str, names: Container[str] | None = None) -> Sighting | None:
@@ -164,14 +147,8 @@ def find_symptom(fault: Fault, output: str, names: Container[str] | None = None)
             name = next(filter(None, match.groups()), "")
             if names is None or not name or name in names:
                 need, remedy = (text.format(name=name) for text in (symptom.need, symptom.remedy))
-                return Sighting(match.string.removeprefix("environ: "), match[0], need, remedy)
+                return Sighting(match.string.removeprefix("environ: "), need, remedy)
     return None
-
-
-def transient_failure(output: str) -> str:
-    """Return the words that show a failed download which may be retried; empty if there are none."""
-    sighting = None if _LASTING.search(output) else find_symptom(Fault.OUTAGE, output)
-    return sighting.words if sighting else ""
 
 
 def error_lines(output: str) -> Iterator[str]:

@@ -156,7 +156,9 @@ class Handlers:
         )
         checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), self.writer, redact)
         quotas = QuotaRule(finders, snapshots, redact)
-        gate = Gate(self.files, self.records, checks, settings.gate_checks, snapshots, quotas)
+        gate = Gate(
+            self.files, self.records, checks, settings.gate_checks, snapshots, quotas, self._fleet.jobs()
+        )
         return RunnerTasks(gate, self.workspaces, sandboxed)
 
     def _agent_tasks(self, role: Role, chain: Chain) -> Executor:

@@ -1,8 +1,10 @@
 """A workspace in memory with a real gate, whose check is a function of the files."""
 
 import asyncio
+import dataclasses
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import nullcontext
+from random import Random
 from types import SimpleNamespace
 from typing import Any
 
@@ -11,7 +13,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.gate_records import CheckOutcome, GateSettings, HeadChecked
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
@@ -19,15 +21,17 @@ from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest
 from codeconvoy.workers.tasks.checks.executor import RunnerTasks
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.checks.gate.search import CheckRun
+from tests.simulation.loop import SimulationLoop
 from tests.support.fakes.workspaces import NAME
 from tests.support.worlds.task_world import Files, TaskWorld
 
 LIMIT_SECONDS = 1_000
-WHOLE_SECONDS, RECHECK_SECONDS = 0.003, 0.0001
-"""The durations that runs report. They are short, because the gate waits for a share of them."""
+WHOLE_SECONDS, RECHECK_SECONDS = 3.0, 0.1
+"""The durations that runs report."""
+MAX_STEPS = 500_000
 
 
 class GateWorld(TaskWorld):
@@ -37,7 +41,10 @@ class GateWorld(TaskWorld):
     """
 
     def __init__(self, files: Mapping[str, bytes], *, width: int = 1, has_report: bool = False) -> None:
+        self.loop = SimulationLoop(Random(0), MAX_STEPS, lambda task: None, lambda error: False)
+        """Its clock jumps over the gate's pauses."""
         super().__init__(files, gate=GateSettings(seconds=LIMIT_SECONDS, recheck="recheck" * has_report))
+        self.writer = dataclasses.replace(self.writer, now=lambda: int(self.loop.time() * 1000))
         self.requests: list[CheckRequest] = []
         self.interfere: Callable[[CheckRequest], Awaitable[CheckRun | None]] | None = None
         """Called in each run. Its result, if any, replaces the check's."""
@@ -50,6 +57,9 @@ class GateWorld(TaskWorld):
     @property
     def state(self) -> GateState:
         return self.log.workspace.gate
+
+    def record(self, payload: ProposalPayload, task: str, round_: int = 1) -> ProposalRecord:
+        return replace(super().record(payload, task, round_), timestamp=int(self.loop.time() * 1000))
 
     def queue(self, task: str, files: Files, **fields: Any) -> Verdict:
         """Propose edits that have to pass the gate."""
@@ -69,7 +79,7 @@ class GateWorld(TaskWorld):
         """Do the tasks of the gate and of merges until none is left."""
         self.merge()
         while self.state.queue:
-            assert not asyncio.run(self.handle(self.executor, self.first_task()))
+            assert not self.loop.run_until_complete(self.handle(self.executor, self.first_task()))
             self.merge()
 
     def last_check(self, **work: bool) -> Checked:
@@ -79,12 +89,14 @@ class GateWorld(TaskWorld):
             work=CheckWork(command="check", **work),
             after=self.log.workspace.changes,
         )
-        return asyncio.run(self.gate.check_head(asyncio.run(self.log.view(NAME)), task, task.work))
+        head = asyncio.run(self.log.view(NAME))
+        return self.loop.run_until_complete(self.gate.check_head(head, task, task.work))
 
     def blamed(self) -> set[str]:
         """Return the tasks that the gate has sent back."""
         rounds = self.log.workspace.rounds.items()
-        return {task for task, known in rounds if known.answer and known.answer.check_output}
+        answers = {task: known.answer for task, known in rounds if known.answer}
+        return {task for task, answer in answers.items() if answer.check_output and not answer.is_head_red}
 
     async def run(self, request: CheckRequest) -> CheckRun:
         """See `Checker`."""

@@ -234,7 +234,12 @@ def test_overdue_check(author, message):
 
 def test_overdue_at_the_gate(drafted, message):
     answer = Answer(
-        kind=AnswerKind.SENT_BACK, change=0, check_output=STOPPED.output, check_cause=OVERDUE, is_overdue=True
+        kind=AnswerKind.SENT_BACK,
+        change=0,
+        check_output=STOPPED.output,
+        check_cause=OVERDUE,
+        is_overdue=True,
+        is_free=True,
     )
     feedback = as_feedback(check_feedback(answer, is_final=False))
     message("sent_back/overdue_gate", drafted.resume(feedback=(feedback,))[0])

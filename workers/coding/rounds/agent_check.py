@@ -95,11 +95,11 @@ class AgentCheck:
         return not self.is_gated or self.durations.get(name, 0.0) < QUICK_SECONDS
 
     async def _select(self, edited: SnapshotTree) -> SnapshotCommands | None:
-        """Return the commands that judge edits; None if there are none. Without a check, `prepare` may."""
+        """Return the commands that judge edits; None if there are none."""
         commands, setup = self.commands, self.commands.setup
         named = check_commands(setup.check)
         due = {name: command for name, command in named.items() if self._is_due(name)}
-        if not (due and (setup.check or (setup.prepare and commands.is_fresh))):
+        if not (due and setup.check):
             return None
         if self.is_gated and await commands.estimate_prepare(edited) >= QUICK_SECONDS:
             return None
@@ -109,10 +109,10 @@ class AgentCheck:
     async def _judge(
         self, commands: SnapshotCommands, tree: SnapshotTree, edited: SnapshotTree, runs: list[CommandOutcome]
     ) -> CheckFailure | None:
-        command = shell_line(commands.setup.check) or commands.setup.prepare
+        command = shell_line(commands.setup.check)
         usual = sum(self.durations.get(name, 0.0) for name in check_commands(commands.setup.check))
         limit = self.seconds if self.may_be_slow else min(self.seconds, overdue_after(usual))
-        first = await run_check(commands, edited, limit, Reuse.SAME_TREE, stops_early=True)
+        first = await run_check(commands, edited, limit, Reuse.SAME_TREE)
         runs.append(first)
         if first.timed_out and limit < self.seconds:
             # Otherwise each agent that waits for a core would find out the same before the next run begins.
@@ -124,9 +124,9 @@ class AgentCheck:
                 return CheckFailure(command, first, describe_overdue(first, without))
             if self.is_gated or without.timed_out:
                 return None
-            runs[0] = first = await run_check(
-                commands, edited, self.seconds, Reuse.SAME_TREE, stops_early=True
-            )
+            runs[0] = first = await run_check(commands, edited, self.seconds, Reuse.SAME_TREE)
+        if first.may_be_outage and self.is_gated:  # the gate retries for some minutes
+            return None
         if first.has_passed:
             self.durations.update(first.durations)
         is_blamed = await self._investigate(commands, tree, edited, runs) is Blame.CHANGE
@@ -142,7 +142,7 @@ class AgentCheck:
 
         async def run(files: SnapshotTree) -> CommandOutcome:
             if not unjudged:
-                runs.append(await run_check(commands, files, self.seconds, Reuse.NONE, stops_early=True))
+                runs.append(await run_check(commands, files, self.seconds, Reuse.NONE))
             unjudged.clear()
             if runs[-1].earlier_failure:
                 self.warn(f"{FLAKY_CHECK}, so it is flaky: {runs[-1].earlier_failure}")

@@ -39,6 +39,8 @@ class Forwarding:
         self._connections: set[asyncio.Task[None]] = set()
         self.failures: list[str] = []
         """Why the first connections to the web were refused or failed, each with a remedy."""
+        self.was_used = False
+        """A program has opened a connection."""
 
     async def to_socket(self, path: Path) -> str:
         """Let programs reach a Unix socket of the worker. Returns its URL for them: `http://127.0.0.1:PORT`."""
@@ -118,6 +120,7 @@ class Forwarding:
             task = asyncio.current_task()
             assert task is not None
             self._connections.add(task)
+            self.was_used = True
             try:
                 # The client finds out by the end of its connection.
                 with contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError):

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, replace
 
+import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
@@ -11,6 +12,7 @@ from codeconvoy.schemas.tasks import CheckWork, FindWork, GateWork, RunWork, Tas
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.preflight.preflight import after_earlier_pass
 from codeconvoy.workers.tasks.checks.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.tasks.task_handler import Executor
 
@@ -55,6 +57,8 @@ class RunnerTasks(Executor):
         is_same = setup == replace(CheckSetup.of_gate(head.base), recheck="")
         if is_same and isinstance(checked := proposed.result, Checked) and (checked.passed or checked.is_red):
             await self.gate.record_preflight(replace(head, changes=proposed.snapshot), checked)
+            if head.gate.green is not None:
+                return msgspec.structs.replace(proposed, result=after_earlier_pass(checked))
         return proposed
 
     async def _last_check(self, task: Task, work: CheckWork, head: WorkspaceView) -> Proposed:

@@ -173,7 +173,6 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
         checked = await run_preflight(commands, tree, seconds)
         return await with_hook_trial(checked, HookRunner(task.hooks, commands, seconds), tree)
     outcome = await run_check(replace(commands, is_fresh=work.is_fresh), tree, seconds, Reuse.SAME_TREE)
-    _raise_for_download(outcome)
     return Checked(
         passed=outcome.has_passed,
         executed=outcome.has_verdict,
@@ -197,7 +196,6 @@ async def _compare(
 
     async def fails_on_tree() -> bool:
         outcomes.append(outcome := await run(tree))
-        _raise_for_download(outcome)
         return outcome.has_verdict and not outcome.has_passed
 
     async def passes_on_baseline() -> bool:
@@ -218,8 +216,3 @@ async def _compare(
     else:
         verdict = "regressed" if blame is Blame.CHANGE else "failed"
     return Tested(outcome=verdict, detail=outcome.digest, cause=outcome.cause)
-
-
-def _raise_for_download(outcome: CommandOutcome) -> None:
-    if outcome.failed_prerequisite is Prerequisite.DOWNLOAD:
-        raise AgentError(f"{outcome.output}\n{outcome.remedy}")

@@ -1,7 +1,7 @@
 """Derives from measured durations whether a check is quick, and when it is overdue. Pure.
 
-No limit can tell a hang from a test that is meant to be slow. So an overdue run is not a failure: the
-change's agent is asked, and the next run gets the whole time limit.
+No limit can tell a hang from a test that is meant to be slow. So an overdue run is not a failure: the change
+gets the whole time limit if it still printed output, or if its agent keeps it.
 """
 
 from codeconvoy.schemas.gate_records import CheckOutcome
@@ -12,6 +12,12 @@ QUICK_SECONDS = 5.0
 OVERDUE_FACTOR, MIN_OVERDUE_SECONDS = 3, 120.0
 MIN_SLOWDOWN = 2
 """Below `OVERDUE_FACTOR`, since the run without a change may itself be a little slower than usual."""
+SILENT_SHARE = 0.25
+"""A run that has printed nothing in this last part of its time seems to hang."""
+PATIENCE_SECONDS = 180.0
+"""The time for which a failure that may be an outage is retried."""
+MIN_PAUSE_SECONDS = 5.0
+MAX_PAUSE_SECONDS = 45.0
 
 
 def overdue_after(usual_seconds: float) -> float:
@@ -19,10 +25,21 @@ def overdue_after(usual_seconds: float) -> float:
     return max(MIN_OVERDUE_SECONDS, OVERDUE_FACTOR * usual_seconds)
 
 
+def patience_within(limit_seconds: float) -> float:
+    """Return how long a failure is retried, for a check with this time limit."""
+    return min(PATIENCE_SECONDS, limit_seconds / 2)
+
+
+def pause_after(waited_seconds: float) -> float:
+    """Return the pause before the next try of something that has failed for this long."""
+    return min(MAX_PAUSE_SECONDS, max(MIN_PAUSE_SECONDS, waited_seconds))
+
+
 def is_overdue(stopped: CommandOutcome, without: CommandOutcome) -> bool:
-    """Return whether a later run without a change shows that the change, not the machine, was slow."""
+    """Return whether a run seems to hang, and a later one shows that the machine is not the cause."""
     has_ended = without.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
-    return has_ended and MIN_SLOWDOWN * without.seconds <= stopped.seconds
+    is_silent = stopped.last_output_seconds < (1 - SILENT_SHARE) * stopped.seconds
+    return has_ended and is_silent and MIN_SLOWDOWN * without.seconds <= stopped.seconds
 
 
 def describe_overdue(stopped: CommandOutcome, without: CommandOutcome) -> str:

@@ -18,11 +18,9 @@ from codeconvoy.workers.tasks.checks.snapshot_commands import CheckPart, SharedP
 
 
 async def run_check(
-    commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse, *, stops_early: bool = False
+    commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse
 ) -> CommandOutcome:
     """Run the commands of a check, each within `seconds`, except for those whose pass may be reused.
-
-    With `stops_early`, the first failure stops the other commands, so a report may be incomplete.
 
     Raises:
         AgentError: `prepare` could not run now, and the task may be retried.
@@ -31,22 +29,15 @@ async def run_check(
     if "" in named:
         outcome = await commands.run(named[""], tree, seconds, part=CheckPart("", reuse, prepare))
         return replace(outcome, durations=_durations({"": outcome}))
-    slots = asyncio.Semaphore(count_cores())  # they would otherwise reach for a core in any order
+    slots = asyncio.Semaphore(count_cores())
 
     async def run(name: str) -> CommandOutcome:
         async with slots:
             return await commands.run(named[name], tree, seconds, part=CheckPart(name, reuse, prepare))
 
-    def last_duration(name: str) -> float:
-        return commands.passes_of(named[name], name, tree).latest_seconds()
-
-    order = await asyncio.to_thread(sorted, named, key=last_duration)
-    running = {name: asyncio.create_task(run(name)) for name in order}
+    running = {name: asyncio.create_task(run(name)) for name in named}
     try:
-        for next_to_end in asyncio.as_completed(running.values()):
-            if (await next_to_end).exit_code and stops_early:
-                break
-        ended = {name: running[name].result() for name in named if running[name].done()}
+        ended = {name: await task for name, task in running.items()}
     finally:
         for task in running.values():
             task.cancel()
@@ -54,7 +45,7 @@ async def run_check(
     # The last failure stands for the whole check, and one that can't start ends a job before it costs money.
     by_start = sorted(ended.items(), key=lambda item: cannot_start(named[item[0]], item[1]))
     whole = _combine(dict(by_start), commands.setup.check_report)
-    return replace(whole, is_incomplete=len(ended) < len(named), durations=_durations(ended))
+    return replace(whole, durations=_durations(ended))
 
 
 def _durations(ended: Mapping[str, CommandOutcome]) -> dict[str, float]:
@@ -84,6 +75,8 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         output=end_of("\n\n".join(sections)),
         excerpt="\n".join(f"[{name} failed]\n{outcome.excerpt}" for name, outcome in failed.items()),
         tests_passed=last.tests_passed if failed else sum(outcome.tests_passed for outcome in outcomes),
+        failed_commands=frozenset(failed),
+        last_output_seconds=max(outcomes, key=lambda outcome: outcome.seconds).last_output_seconds,
         seconds=max(outcome.seconds for outcome in outcomes),
         is_remembered=all(outcome.is_remembered for outcome in outcomes),
         has_older_pass=any(outcome.has_older_pass for outcome in outcomes),

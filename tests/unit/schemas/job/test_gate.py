@@ -100,6 +100,27 @@ def test_the_question_about_an_overdue_check_costs_no_round() -> None:
     assert "keep the change as it is" in work.feedback[-1]
 
 
+def test_a_failure_that_may_not_be_the_authors_fault_costs_no_round() -> None:
+    world = started(max_rounds=1)
+    world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, check_output="no such package", is_free=True)
+    assert world.one(EditWork)[1].feedback[-1].endswith("no such package")
+    assert world.state.tally.failed_checks == 0
+
+
+def test_a_head_that_stays_red_ends_the_job_and_blames_nobody() -> None:
+    world = started(2)
+    task, _ = world.one(EditWork)
+    world.queues(task)
+    cause = "the check fails without any change: expired"
+    world.answer(task, AnswerKind.SENT_BACK, check_output="...", check_cause=cause, is_head_red=True)
+    world.answer_voids()
+    world.closes()
+    world.publishes()
+    world.ended(JobStatus.FAILED, cause)
+    assert world.state.tasks[task.task_id].status is TaskStatus.CANCELLED
+    assert not world.state.tasks[task.task_id].task.feedback
+
+
 @pytest.mark.parametrize(("path", "is_advised"), [("docs/CHANGES.rst", True), ("history.py", False)])
 @pytest.mark.parametrize("is_old", [False, True])
 def test_a_task_that_is_stuck_on_a_changelog_names_the_remedy(

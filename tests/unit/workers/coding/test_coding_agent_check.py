@@ -62,11 +62,10 @@ def test_a_flaky_run_or_an_outage_is_not_reported(tmp_path: Path, failing: set[i
     assert not asyncio.run(check.failure(checkout.tree, collect(checkout).edits))
 
 
-@pytest.mark.parametrize("check", ["true", ""])
-def test_without_a_gate_edits_that_only_break_a_new_install_are_reported(tmp_path: Path, check: str) -> None:
+def test_without_a_gate_edits_that_only_break_a_new_install_are_reported(tmp_path: Path) -> None:
     checkout = CheckoutWorld(tmp_path, FILES).open()
     setup = CheckSetup(
-        check=check, prepare="test ! -e bad", prepare_inputs=("package.json",), fresh_check=True
+        check="true", prepare="test ! -e bad", prepare_inputs=("package.json",), fresh_check=True
     )
     commands = SnapshotCommands(Preparations(tmp_path), setup, is_fresh=True)
     asyncio.run(commands.prepare(checkout.tree))

@@ -18,8 +18,6 @@ class Prerequisite(StrEnum):
     """Something without which a command has no result."""
 
     SANDBOX = "sandbox"
-    DOWNLOAD = "download"
-    """The network, for `prepare`."""
     PREPARE = "prepare"
     SERVICE = "service"
 
@@ -62,10 +60,14 @@ class CommandOutcome:
     """The run has reused nothing but downloads."""
     has_prepared: bool = False
     """`prepare` has run for it."""
+    may_be_outage: bool = False
+    """`prepare` has used the network and failed. No wording shows whether the files are at fault."""
     earlier_failure: str = ""
     """The cause with which a command that has passed has failed on the same files before, so it is flaky."""
-    is_incomplete: bool = False
-    """A command of a check has failed and stopped the others, which might have failed too."""
+    failed_commands: frozenset[str] = frozenset()
+    """The names of those that have failed, if the check has several."""
+    last_output_seconds: float = 0.0
+    """The time from the command's start to its last output."""
 
     @classmethod
     def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:
@@ -77,7 +79,7 @@ class CommandOutcome:
             exit_code=-1,
             failed_prerequisite=prerequisite,
             remedy=remedy,
-            has_prepared=prerequisite in (Prerequisite.DOWNLOAD, Prerequisite.PREPARE),
+            has_prepared=prerequisite is Prerequisite.PREPARE,
         )
 
     @classmethod
@@ -111,7 +113,7 @@ class CommandOutcome:
 
     @property
     def has_verdict(self) -> bool:
-        """Whether the outcome depends on the files, and not on a failure of the machine or the network."""
+        """Whether the outcome may depend on the files, and is not a failure of the machine."""
         return self.failed_prerequisite in (None, Prerequisite.PREPARE)
 
 

@@ -80,11 +80,6 @@ class CommandPasses:
             stored.outcome, is_remembered=True, has_older_pass=True, is_fresh=is_fresh, has_prepared=False
         )
 
-    def latest_seconds(self) -> float:
-        """Return the duration of the command's latest pass on any tree; 0 if there is none."""
-        passes = (_read(path, StoredPass) for path in _times(self.directory, f"{self.key}.*"))
-        return next((stored.outcome.seconds for stored in passes if stored), 0.0)
-
     def record(self, outcome: CommandOutcome, prepared: str) -> CommandOutcome:
         """Store a run, and return its outcome with the `earlier_failure` that shows it to be flaky."""
         if not outcome.has_passed:

@@ -10,9 +10,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from codeconvoy.schemas.errors import AgentError, DownloadFailed
+from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.excerpts import last_lines
-from codeconvoy.workers.ecosystems.failures import NO_VERSIONS, transient_failure
 from codeconvoy.workers.isolation.prepared.build_caches import WarmStart
 from codeconvoy.workers.isolation.prepared.cache import PreparedCache
 from codeconvoy.workers.isolation.prepared.fresh_clone import FreshClone
@@ -38,7 +37,7 @@ from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSand
 from codeconvoy.workers.tasks.checks.commands.toolchain_builds import ToolchainBuilds
 
 RETRY_SECONDS = (2.0, 8.0)
-"""The pause before each further attempt after a failed download."""
+"""The pause before each further attempt of a `prepare` that has used the network and failed."""
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
 _FIRST_RUN = "this worker has no result of it for these tools"
@@ -49,9 +48,17 @@ _OTHER_EDITS = "its earlier result was made on other changes"
 class PrepareFailed(AgentError):
     """A `prepare` has ended with an error."""
 
-    def __init__(self, command: str, exit_code: int, output: str) -> None:
-        self.command, self.exit_code, self.output = command, exit_code, output
+    def __init__(self, command: str, exit_code: int, output: str, may_be_outage: bool = False) -> None:
+        self.command = command
+        self.exit_code = exit_code
+        self.output = output
+        self.may_be_outage = may_be_outage
         super().__init__(self.describe(repr(command)))
+
+    @property
+    def cause(self) -> str:
+        silent = shorten(f"{self.command!r} has ended with status {self.exit_code}")
+        return find_cause(last_lines(self.output, _EXCERPT_CHARS)) or silent
 
     def describe(self, subject: str) -> str:
         """Return the failure in a sentence that begins with another name for the command."""
@@ -66,14 +73,12 @@ def outcome_of_prepare(error: AgentError) -> CommandOutcome:
     """
     if error.retryable:
         raise error
-    if isinstance(error, DownloadFailed):
-        cause = f"prepare failed: a download failed ({error.cause})"
-        return CommandOutcome.without(Prerequisite.DOWNLOAD, error.failure, cause, error.remedy)
-    cause = shorten(error.reason)
-    if isinstance(error, PrepareFailed):
-        silent = shorten(f"{error.command!r} has ended with status {error.exit_code}")
-        cause = find_cause(last_lines(error.output, _EXCERPT_CHARS)) or silent
-    return CommandOutcome.without(Prerequisite.PREPARE, error.reason, f"prepare failed: {cause}")
+    if not isinstance(error, PrepareFailed):
+        return CommandOutcome.without(
+            Prerequisite.PREPARE, error.reason, f"prepare failed: {shorten(error.reason)}"
+        )
+    outcome = CommandOutcome.without(Prerequisite.PREPARE, error.reason, f"prepare failed: {error.cause}")
+    return replace(outcome, may_be_outage=error.may_be_outage)
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +155,6 @@ class Preparations:
             fresh: run the command in a new `FreshClone`, even if there is a result.
 
         Raises:
-            DownloadFailed: the command has failed because of the network, and retries have not helped.
             PrepareFailed: the command has failed.
             AgentError: its result can't be stored.
             Unavailable: there is no sandbox here.
@@ -216,15 +220,15 @@ class Preparations:
         for attempt, seconds in enumerate(RETRY_SECONDS, 2):
             try:
                 return await self._make(replace(run, log=CommandLog(run.log.write)), older)
-            except DownloadFailed as error:
+            except PrepareFailed as error:
+                if not error.may_be_outage:
+                    raise
                 attempts = f"attempt {attempt} of {len(RETRY_SECONDS) + 1}"
-                await run.log.announce_prepare(
-                    f"a download failed ({error.cause}); {attempts} in {seconds:.0f} s"
-                )
+                await run.log.announce_prepare(f"it failed ({error.cause}); {attempts} in {seconds:.0f} s")
             await asyncio.sleep(seconds)
-        return await self._make(replace(run, log=CommandLog(run.log.write)), older, is_last=True)
+        return await self._make(replace(run, log=CommandLog(run.log.write)), older)
 
-    async def _make(self, run: _Run, older: Prepared | None, is_last: bool = False) -> Prepared:
+    async def _make(self, run: _Run, older: Prepared | None) -> Prepared:
         """Run the command on a fresh checkout, with the downloads of an earlier run."""
         tree = run.tree
         limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
@@ -236,7 +240,7 @@ class Preparations:
             if older is not None:
                 await older.install_downloads(sandbox)
             finder = await sandbox.in_thread(WriteFinder, sandbox.checkout, tree)
-            seconds = await self._execute(run, project, is_last)
+            seconds = await self._execute(run, project)
             await sandbox.in_thread(sandbox.remove_shared_files)
             try:
                 return await sandbox.in_thread(self._store, run, sandbox.root, finder, older, seconds, clone)
@@ -245,7 +249,7 @@ class Preparations:
                     f"the result of {run.command!r} can't be stored: {error.strerror}"
                 ) from error
 
-    async def _execute(self, run: _Run, project: ProjectSandbox, is_last: bool) -> float:
+    async def _execute(self, run: _Run, project: ProjectSandbox) -> float:
         """Run the command, and return its duration."""
         forwarding = Forwarding(project.sandbox)
         try:
@@ -259,13 +263,8 @@ class Preparations:
         for note in notes:
             run.log.note(note)
         output = "\n".join((outcome.output, *notes))
-        transient = "" if outcome.timed_out else transient_failure(output)
-        if is_last and transient == NO_VERSIONS:
-            # An edit may have named the package, so the failure is not put down to the network.
-            doubt = "Retries did not help: either there is no such package, or the package index is down"
-            output, transient = f"{output}\n{doubt}", ""
-        failure = PrepareFailed(run.command, outcome.exit_code, output)
-        raise DownloadFailed(failure.reason, transient) if transient else failure
+        may_be_outage = forwarding.was_used and not outcome.timed_out
+        raise PrepareFailed(run.command, outcome.exit_code, output, may_be_outage)
 
     def _store(
         self,

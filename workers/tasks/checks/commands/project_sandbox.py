@@ -80,8 +80,10 @@ class ProjectSandbox:
         )
         begun, printed = time.monotonic(), CommandLog(self.log.write, MAX_EXCERPT_BYTES)
         self.log.note(f"$ {label}")
+        last_output = begun
         async for chunk in session.chunks():
             printed.write(chunk)
+            last_output = time.monotonic()
         exit_code, seconds = await session.wait(), time.monotonic() - begun
         self.log.note("[stopped at its time limit]" if session.timed_out else f"[exit status {exit_code}]")
         output = excerpt = printed.content().decode(errors="replace")
@@ -105,6 +107,7 @@ class ProjectSandbox:
             is_sandboxed=self.sandbox.is_isolated,
             unset_limits=session.unset_limits,
             seconds=seconds,
+            last_output_seconds=last_output - begun,
         )
 
 

@@ -23,7 +23,7 @@ from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.commands.running import Report, RunningCommands
-from codeconvoy.workers.tasks.checks.gate.search import CheckRun
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import cannot_start, run_check
@@ -46,8 +46,6 @@ class CheckRequest:
     unedited: tuple[str, ...] = ()
     """Files that stay as they are on the head, so that old tests run on the new code."""
     reuse: Reuse = Reuse.NONE
-    stops_early: bool = False
-    """The first command that fails stops the others."""
     is_fresh: bool = False
     """Reuse nothing but downloads."""
     job_id: str = ""
@@ -108,16 +106,8 @@ class SandboxChecker(Checker):
         if request.arguments:
             outcome = await commands.run(setup.recheck, tree, request.seconds, arguments=request.arguments)
         else:
-            outcome = await run_check(
-                commands, tree, request.seconds, request.reuse, stops_early=request.stops_early
-            )
-        # An outage makes no head red: that would let proposals land unchecked. After one on a prefix, the
-        # gate tries the head again, and blames the change only if the service or download works without it.
-        missing = outcome.failed_prerequisite
-        if missing is Prerequisite.SANDBOX or not (outcome.has_verdict or request.prefix):
-            # Tasks wait for a download, but not for a sandbox or its services, which may never work.
-            if missing is Prerequisite.DOWNLOAD:
-                raise Unavailable("A download", outcome.cause, "It is retried")
+            outcome = await run_check(commands, tree, request.seconds, request.reuse)
+        if outcome.failed_prerequisite is Prerequisite.SANDBOX:
             raise Unavailable("Sandbox", outcome.output, outcome.remedy)
         junit = outcome.junit if outcome.junit and outcome.junit.tests else None
         failed = junit.failed if junit else ()

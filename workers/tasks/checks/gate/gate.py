@@ -13,53 +13,50 @@ from functools import partial
 from cachetools import LRUCache
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.gate_records import Basis, CheckFailed, CheckOutcome, GateSettings, HeadChecked
+from codeconvoy.schemas.errors import TornState, Unavailable
+from codeconvoy.schemas.gate_records import RED_HEAD, Basis, CheckOutcome, GateSettings, HeadChecked
+from codeconvoy.schemas.job.gate import expects_proposals, gate_task
+from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.proposals import ProposalRecord
-from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
+from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
-from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
-from codeconvoy.workers.tasks.checks.commands.causes import NAMED_TESTS, describe_failed, shorten
+from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, WorkspaceView
 from codeconvoy.workers.tasks.checks.commands.cores import WAIT_SHARE
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
-from codeconvoy.workers.tasks.checks.gate.memory import FIRST_BATCH, CheckMemory
-from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
-from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.checks.gate.search import (
-    BlameFirst,
+from codeconvoy.workers.tasks.checks.gate.evidence import (
     CheckRun,
+    Doubt,
     Evidence,
-    LandBatch,
-    RunChecks,
     judge_head,
     latest_failures,
-    next_move,
 )
+from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
+from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
+from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.gate.rejections import rejection_of
+from codeconvoy.workers.tasks.checks.gate.search import LandBatch, Postpone, RunChecks, SendBack, next_move
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
 from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
-from codeconvoy.workers.tasks.run_while import run_while
+from codeconvoy.workers.tasks.checks.time_limits import patience_within, pause_after
+from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
 
 MAX_REMEMBERED = 64
 """Workspaces whose runs a worker remembers."""
-SHARE, MAX_GAP_SECONDS = 0.15, 3.0
-"""Proposals belong to one burst if they are at most this share of a check apart, and at most this time."""
-
-
-def burst_wait(last_queued: int, now: int, check_seconds: float) -> float:
-    """Return the seconds until a burst is over. Times are in milliseconds.
-
-    A proposal that just misses a run would wait for all of it, and then need its own.
-    """
-    gap = min(SHARE * check_seconds, MAX_GAP_SECONDS)
-    return min(gap, max(0.0, gap - (now - last_queued) / 1000))  # the author's clock may be ahead
+WAIT_FOR_OTHERS = 0.2
+"""The share of a run for which a change waits for agents that still work, and might just miss it."""
+MAX_WAIT_SECONDS = 15.0
+_WAITS_FOR = {
+    Doubt.HEAD: f"it waits, because {RED_HEAD}",
+    Doubt.INSTALL: "it is tried again for some minutes, because of a failure that may be an outage",
+    Doubt.SLOW: "it makes the check slower, so it is checked after the others",
+}
 
 
 class Gate:
@@ -73,8 +70,13 @@ class Gate:
         width: int = 1,
         snapshots: Snapshots | None = None,
         quotas: QuotaRule | None = None,
+        jobs: Jobs | None = None,
     ) -> None:
-        """`width` checks run at once for one workspace. Only with `snapshots` are weakened tests found."""
+        """`width` checks run at once for one workspace. Only with `snapshots` are weakened tests found.
+
+        Only with `jobs` does the gate wait for further proposals that are on their way.
+        """
+        self._jobs = jobs
         self._snapshots, self._quotas = snapshots, quotas
         self._files, self._records, self._checks, self._width = files, records, checks, width
         self._workspaces, self._writer = files.workspaces, checks.writer
@@ -89,26 +91,35 @@ class Gate:
         """
         before = None
         while True:
-            head = await self._head_after_burst(workspace)
+            await self._workspaces.catch_up(workspace)
+            head = await self._workspaces.view(workspace)
             if head is None or all(entry.proposal != proposal for entry in head.gate.queue):
                 return
-            if before == (now := (head.base, head.changes, head.gate.queue)):
+            memory = self._memory_of(head)
+            chosen = memory.backlog.choose(head.gate.queue, _now())
+            if not chosen or await self._expects_more(chosen, memory):
+                await asyncio.sleep(LOOK_SECONDS / 2)
+                continue
+            state = (head.base, head.changes, chosen, memory.moves)
+            if state == before:
                 raise Unavailable("gate", "its last step had no effect on the queue", "It is retried")
-            before = now
-            await self._step(head)
+            before = state
+            await self._step(head, chosen, memory)
 
-    async def _head_after_burst(self, workspace: str) -> WorkspaceView | None:
-        """Read the workspace, once proposals have stopped arriving in quick succession, or fill a batch."""
-        known = 0
-        while True:
-            await self._workspaces.catch_up(workspace)
-            head, memory = await self._workspaces.view(workspace), self._memories.get(workspace)
-            if head is None or memory is None or not known < len(head.gate.queue) < memory.batch_size:
-                return head
-            known = len(head.gate.queue)
-            if not (seconds := burst_wait(head.gate.queue[-1].since, self._writer.now(), memory.latest)):
-                return head
-            await asyncio.sleep(seconds)
+    async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
+        """Return whether a short wait may save a run."""
+        seconds = min(WAIT_FOR_OTHERS * memory.latest, MAX_WAIT_SECONDS)
+        waited = abs(self._writer.now() - chosen[0].since) / 1000  # the author's clock may be ahead
+        if waited >= seconds or len(chosen) >= memory.batch_size:
+            return False
+        return await self._has_working_agents(chosen[0].job_id)
+
+    async def _has_working_agents(self, job_id: str) -> bool:
+        try:
+            job = await self._jobs.job(job_id) if self._jobs and job_id else None
+        except TornState:  # the job is busy
+            return True
+        return job is not None and expects_proposals(job)
 
     async def check_head(
         self, head: WorkspaceView, task: Task, work: CheckWork, log: CommandLog | None = None
@@ -125,7 +136,13 @@ class Gate:
         seconds = task.deadline_seconds * 2 / 3
         runs: list[CheckRun] = []
         stack, ends, took = Stack.on(self._workspaces, head), clock() + seconds, 0.0
-        while judge_head(Evidence([runs], is_flaky=head.gate.flaky > 0)) is None and clock() + took < ends:
+        began = clock()
+        while clock() + took < ends:
+            waited = clock() - began
+            if runs and runs[-1].may_be_outage and waited < patience_within(seconds):
+                await asyncio.sleep(min(pause_after(waited), (ends - clock()) / 2))
+            elif judge_head(runs, is_flaky=head.gate.flaky > 0) is not None:
+                break
             begun = clock()
             reuse = Reuse.SAME_TREE if not runs and head.gate.red is None else Reuse.NONE
             limit = min(_settings(head).seconds, ends - begun)
@@ -149,8 +166,7 @@ class Gate:
 
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
         """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
-        if (memory := self._memories.get(head.name)) is None or memory.base != head.base:
-            memory = self._memories[head.name] = CheckMemory(head.base, head.changes)
+        memory = self._memory_of(head)
         memory.measure(checked.seconds, sum(checked.durations.values()))
         clean, status = self._checks.clean, CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
         await self._record_head(head, CheckRun(status, clean(checked.detail), cause=clean(checked.cause)))
@@ -165,20 +181,30 @@ class Gate:
             )
             await self._checks.write(head.name, checked)
 
-    async def _step(self, head: WorkspaceView) -> None:
-        size = known.batch_size if (known := self._memories.get(head.name)) else FIRST_BATCH
-        stack, conflicting = await stack_queue(self._files, self._records, head, max(size, self._width))
+    async def _step(self, head: WorkspaceView, chosen: Sequence[QueueEntry], memory: CheckMemory) -> None:
+        limit = max(memory.batch_size, self._width)
+        stack, conflicting = await stack_queue(self._files, self._records, head, limit, chosen)
         await self._write(conflicting)
         if not (stack := await self._within_quotas(stack)).items:
             return
-        memory = await self._memory_of(stack)
+        await self._move_to(stack, memory)
+        if len(chosen) > 1 and any(memory.backlog.is_slow(item.entry) for item in stack.items):
+            return  # a slow change has come again, and the next step leaves it for later
+        await self._search(stack, memory)
+
+    async def _search(self, stack: Stack, memory: CheckMemory) -> None:
+        """Make the policy's moves, until one changes the queue or its order."""
+        head = stack.head
         while True:
-            evidence = self._evidence(stack, memory)
-            if (is_green := judge_head(evidence)) is not None:
-                last = evidence.whole_runs(0)[-1]
-                await self._record_head(head, last)
-                gate = after_check(head.gate, head.changes, has_passed=is_green, is_fresh=last.is_fresh)
+            evidence = await self._evidence(stack, head, memory)
+            if (is_green := evidence.is_green) is not None:
+                await self._record_head(head, evidence.head)
+                gate = after_check(
+                    head.gate, head.changes, has_passed=is_green, is_fresh=evidence.head.is_fresh
+                )
                 head = replace(head, gate=gate)
+            if is_green:
+                memory.backlog.unblock()
             match next_move(evidence):
                 case LandBatch(size=size, basis=basis):
                     # The finder has seen the whole stack, but perhaps not this part of it.
@@ -189,9 +215,11 @@ class Gate:
                         return
                     if not stack.items:
                         return
-                case BlameFirst() as blame:
-                    await self._reject_first(stack, blame)
-                    memory.reject_first()
+                case Postpone() as move:
+                    await self._postpone(stack, memory, move)
+                    return
+                case SendBack() as move:
+                    await self._send_back(stack, memory, move, evidence)
                     return
                 case RunChecks() as move:
                     if not await self._run_while_current(stack, memory, move):
@@ -209,7 +237,7 @@ class Gate:
 
     async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
         """Land a batch, unless a proposal has to go back first because it weakens tests."""
-        is_fresh = any(run.has_passed and run.is_fresh and not run.tests for run in memory.runs_on(size))
+        is_fresh = any(run.has_passed and run.is_fresh and run.is_verdict for run in memory.runs_on(size))
         stack = replace(stack, is_fresh=is_fresh)
         records, is_current = stack.batch(size, basis), partial(self._is_current, stack, size)
         if self._snapshots is not None:
@@ -218,62 +246,73 @@ class Gate:
         if await is_current():
             await self._write(records)
 
-    async def _memory_of(self, stack: Stack) -> CheckMemory:
-        head = stack.head
-        memory = self._memories.pop(head.name, None)
+    def _memory_of(self, head: WorkspaceView) -> CheckMemory:
+        memory = self._memories.get(head.name)
         if memory is None or memory.base != head.base or memory.head > head.changes:
-            memory = CheckMemory(head.base, head.changes)
-        landed = await self._workspaces.changes(head.name, memory.head, head.changes)
-        if memory.head + len(landed) != head.changes:
-            raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
-        memory.move_to(stack, landed)
-        self._memories[head.name] = memory
+            memory = self._memories[head.name] = CheckMemory(head.base, head.changes)
         return memory
 
-    def _evidence(self, stack: Stack, memory: CheckMemory) -> Evidence:
-        gate = stack.head.gate
+    async def _move_to(self, stack: Stack, memory: CheckMemory) -> None:
+        head = stack.head
+        landed = await self._workspaces.changes(head.name, memory.head, head.changes)
+        if memory.head + len(landed) != head.changes:
+            self._memories.pop(head.name, None)
+            raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
+        memory.move_to(stack, landed)
+
+    async def _evidence(self, stack: Stack, head: WorkspaceView, memory: CheckMemory) -> Evidence:
+        gate = head.gate
+        first = stack.items[0]
+        standing = memory.backlog.standing_of(first, _now(), patience_within(_settings(head).seconds))
+        # One of the working agents may be about to repair the head.
+        if Doubt.HEAD in standing.expired and await self._has_working_agents(first.entry.job_id):
+            standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
         return Evidence(
             runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
+            first=standing,
             width=self._width,
             is_flaky=gate.flaky > 0,
-            can_recheck=bool(_settings(stack.head).recheck),
-            risky=frozenset(n for n, item in enumerate(stack.items, 1) if item.proposed.needs_check),
-            is_half_landed=gate.turn is not None and gate.turn.head == stack.head.changes,
+            was_green=gate.green is not None,
+            has_head_passed=gate.green == head.changes,
+            is_half_landed=gate.turn is not None and gate.turn.head == head.changes,
+            can_recheck=bool(_settings(head).recheck),
+            needs_check=first.proposed.needs_check,
             deleted={
                 prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
                 for prefix in range(1, len(stack.items) + 1)
             },
-            may_be_slow=stack.items[0].proposed.terms.may_be_slow,
         )
 
     async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:
-        """Run checks side by side. Stop them and return False if their proposals can't land any more."""
-        step, limit = self._step_id(stack.head), _settings(stack.head).seconds
-        clock = asyncio.get_running_loop().time
-        arguments = memory.arguments_for(move.tests)
+        """Run checks side by side. Stop them and return False if their proposals can't land, or must wait."""
+        step = self._step_id(stack.head)
+        settings = _settings(stack.head)
+        first = stack.items[0].entry
+        is_slow = memory.backlog.is_slow(first)
         order = memory.moves = memory.moves + 1
-        # Only a whole report can be compared with that of a red head.
-        is_red = stack.head.gate.red is not None or bool(latest_failures(memory.runs_on(0)))
         # The runs for blame may differ only in the change: if one has installed, all do.
-        failures = (run for runs in memory.runs.values() for run in latest_failures(runs))
-        is_fresh = _settings(stack.head).fresh_check or any(run.has_prepared for run in failures)
-        may_be_slow = stack.items[0].proposed.terms.may_be_slow
+        failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
+        is_fresh = not move.tests and (settings.fresh_check or any(run.has_prepared for run in failures))
 
         async def run(prefix: int) -> None:
-            seconds, begun = memory.time_limit(prefix, limit, may_be_slow=may_be_slow), clock()
-            request = CheckRequest(stack, prefix, seconds, move.tests, arguments=arguments, is_fresh=is_fresh)
-            if arguments and prefix != 1:  # it only guides the search, and blames nobody
-                request = replace(request, is_fresh=False)
-            if prefix:
-                request = replace(request, reuse=Reuse.SAME_TREE, stops_early=not is_red)
-            else:  # the head is run for blame, so no earlier pass counts
-                request = replace(request, job_id=stack.items[0].entry.job_id)
+            begun = _now()
+            seconds = memory.time_limit(prefix, settings.seconds, is_slow=is_slow)
+            request = CheckRequest(
+                stack,
+                prefix,
+                seconds,
+                move.tests,
+                arguments=memory.arguments_for(move.tests),
+                reuse=Reuse.SAME_TREE if prefix else Reuse.NONE,  # a control run is never from memory
+                is_fresh=is_fresh,
+                job_id=first.job_id,
+            )
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
-            is_cut_short = ended.timed_out and seconds < limit
+            is_cut_short = ended.timed_out and seconds < settings.seconds
             # Once this prefix is the head, an older pass must not count as a run after the failure.
             place = 0 if ended.has_passed and ended.has_older_pass else order
-            ended = replace(ended, is_cut_short=is_cut_short, order=place, proposals=prefix)
-            memory.add(prefix, ended, clock() - begun)
+            ended = replace(ended, is_cut_short=is_cut_short, order=place, was_alone=prefix == 1)
+            memory.add(prefix, ended, _now() - begun)
 
         async def run_all() -> bool:
             # If one can't run, the others still end: their results are remembered for the next try.
@@ -282,39 +321,39 @@ class Gate:
                     raise error
             return True
 
-        size = max(1, *move.prefixes)
-        return bool(await run_while(lambda: self._is_current(stack, size), run_all(), math.inf))
+        async def is_wanted() -> bool:
+            now = await self._workspaces.view(stack.head.name) if is_slow else None
+            if now is not None and memory.backlog.choose(now.gate.queue, _now()) != (first,):
+                return False
+            return await self._is_current(stack, max(1, *move.prefixes))
+
+        return bool(await run_while(is_wanted, run_all(), math.inf))
 
     async def _is_current(self, stack: Stack, size: int) -> bool:
         """Return whether the first proposals of a stack are still queued, on the same head."""
-        head, now = stack.head, await self._workspaces.view(stack.head.name)
-        if now is None or (now.base, now.changes) != (head.base, head.changes):
+        now = await self._workspaces.view(stack.head.name)
+        if now is None or (now.base, now.changes) != (stack.head.base, stack.head.changes):
             return False
         return all(item.entry in now.gate.queue for item in stack.items[:size])
 
-    async def _reject_first(self, stack: Stack, blame: BlameFirst) -> None:
-        head, entry, regressions = stack.head, stack.items[0].entry, blame.regressions
-        output, cause, named = blame.run.output, blame.run.cause, blame.run.name_failed_tests()
-        if lost := sorted(regressions.lost):
-            output += f"\n\nTests that run only without it: {', '.join(self._checks.test_names(lost))}"
-            cause, named = shorten(f"{first_names(lost, NAMED_TESTS)} did not run"), []
-        if tests := sorted(regressions.failed):
-            output += f"\n\nTests that fail only with it: {', '.join(self._checks.test_names(tests))}"
-            cause, named = describe_failed(tests), tests
-        if blame.is_unproven:
-            cause = "it fails without the change too, and its merge lands only with a check that passes"
-            named = []
-        failed = CheckFailed(
-            head=head.changes,
-            proposal=entry.proposal,
-            output=output,
-            cause=self._checks.clean(blame.overdue or cause),
-            failed_tests=FailedTests.of(named, self._checks.clean),
-            is_overdue=bool(blame.overdue),
-        )
+    async def _postpone(self, stack: Stack, memory: CheckMemory, move: Postpone) -> None:
+        entry = stack.items[0].entry
+        memory.moves += 1
+        memory.backlog.postpone(entry, move.doubt, _now(), memory.moves + 1)
+        queued = Queued(task_id=entry.task_id, round=entry.round, proposal=entry.proposal)
+        task = gate_task(stack.head.name, entry.job_id, queued)
+        await self._writer.report_delay(task, f"{_WAITS_FOR[move.doubt]}: {move.run.cause}")
+
+    async def _send_back(self, stack: Stack, memory: CheckMemory, move: SendBack, evidence: Evidence) -> None:
+        head = stack.head
+        entry = stack.items[0].entry
+        failed = rejection_of(move, evidence, head.changes, entry.proposal, self._checks.clean)
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
         )
+        memory.note_rejection()
+        if move.doubt is not None:
+            memory.backlog.note_question(entry, move.doubt, _now())
 
     async def _write(self, records: Sequence[ProposalRecord]) -> None:
         """Write records in this worker's name, and together, so that a batch is seldom interrupted."""
@@ -331,6 +370,10 @@ class Gate:
 
     def _step_id(self, head: WorkspaceView) -> str:
         return ids.derived("step", head.name, head.changes, self._writer.source, self._writer.now())
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
 
 
 def _settings(head: WorkspaceView) -> GateSettings:

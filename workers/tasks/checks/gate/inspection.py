@@ -22,9 +22,9 @@ from codeconvoy.workers.tasks.checks.commands.causes import find_failed_tests
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest, with_prefix
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack, Stacked
 from codeconvoy.workers.tasks.checks.weakening import judge_edits_of
 from codeconvoy.workers.weakening import by_runs
@@ -169,7 +169,7 @@ class Inspection:
         """Return the latest run of the whole check on a prefix. It is made now if none is remembered."""
         if prefix not in self._results:
             known = self.memory.runs_on(prefix)
-            whole = [run for run in known if not (run.tests or run.is_cut_short)]
+            whole = [run for run in known if run.is_verdict and not run.is_cut_short]
             # A pass that is known only from the log has no output, and no report.
             if whole and (whole[-1].output or not self._settings.check_report):
                 run = whole[-1]

@@ -1,6 +1,7 @@
 """Remembers the runs of a workspace's check. If this memory is lost, the runs are repeated.
 
-Runs are kept by tree, so a failed prefix is still known to fail after a part of it has landed.
+Runs are kept by tree, so a failed prefix is still known to fail after a part of it has landed, or if it
+comes again.
 """
 
 from collections.abc import Iterable
@@ -13,12 +14,17 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.runtime.projection.protocol import Change
-from codeconvoy.workers.tasks.checks.gate.search import FLAKY_FAILURES, CheckRun
+from codeconvoy.workers.tasks.checks.gate.backlog import Backlog
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
 from codeconvoy.workers.tasks.checks.time_limits import overdue_after
 
 MIN_BATCH, FIRST_BATCH, MAX_BATCH = 4, 16, 64
 """The bounds of a stack's size, and the size at the start."""
+MAX_FAILED_TREES = 32
+"""The number of trees outside the stack whose failures are kept."""
+MAX_RUNS = 32
+"""The latest runs that are kept of one tree, which may fail for hours."""
 
 
 @dataclass(slots=True)
@@ -40,9 +46,10 @@ class CheckMemory:
     """The duration of the latest one."""
     batch_size: int = FIRST_BATCH
     """The most proposals in the next stack. The larger a stack that fails, the longer the search in it."""
+    backlog: Backlog = field(default_factory=Backlog)
 
     def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
-        """Follow the head through the changes that have landed, and forget trees outside the new stack."""
+        """Follow the head through the changes that have landed, and forget the passes outside the stack."""
         tree = self.trees[0]
         for change in landed:
             # A commit may also bring files that no change lists.
@@ -50,9 +57,16 @@ class CheckMemory:
         self.head, self.trees = stack.head.changes, [tree]
         for item in stack.items:
             self.trees.append(self.trees[-1] ^ _difference(item.changed))
-        self.runs = {tree: self.runs.get(tree, []) for tree in self.trees}
+        stacked = {tree: self.runs.pop(tree, [])[-MAX_RUNS:] for tree in dict.fromkeys(self.trees)}
+        failed = [
+            (tree, runs)
+            for tree, runs in self.runs.items()
+            if runs and not any(run.has_passed for run in runs)
+        ]
+        self.runs = dict(failed[-MAX_FAILED_TREES:]) | stacked
+        self.backlog.admit(stack.items, self.moves + 1)
         # The log also has the results of preflights, of final checks and of other workers.
-        gate, whole = stack.head.gate, [run for run in self.runs[tree] if not run.tests]
+        gate, whole = stack.head.gate, [run for run in self.runs[tree] if run.is_verdict]
         has_passed = bool(whole) and whole[-1].has_passed
         if gate.is_green_at(self.head) and not has_passed:
             self.runs[tree] = [CheckRun(CheckOutcome.PASSED)]
@@ -70,7 +84,7 @@ class CheckMemory:
 
     def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
         self.runs_on(prefix).append(run)
-        if run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED) and not run.tests:
+        if run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED) and run.is_verdict:
             self.measure(run.seconds, seconds)
 
     def measure(self, seconds: float, total: float) -> None:
@@ -79,18 +93,16 @@ class CheckMemory:
 
     def note_landing(self, size: int) -> None:
         """Let the next stack grow if all of this one lands."""
+        self.backlog.unblock()
         if size == len(self.trees) - 1:
             self.batch_size = min(MAX_BATCH, 2 * self.batch_size)
 
-    def reject_first(self) -> None:
-        """Note that the first proposal is sent back. If it comes again unchanged, it gets new runs."""
-        self.runs = {self.trees[0]: [run for run in self.runs_on(0) if not run.tests][-FLAKY_FAILURES:]}
+    def note_rejection(self) -> None:
         self.batch_size = max(MIN_BATCH, min(self.batch_size, FIRST_BATCH) // 2)
 
-    def time_limit(self, prefix: int, seconds: float, *, may_be_slow: bool) -> float:
-        """Return the time limit of a run. The first proposal gets all `seconds` only in a second try."""
-        is_second_try = may_be_slow or any(run.is_cut_short for run in self.runs_on(prefix))
-        if prefix == 0 or (prefix == 1 and is_second_try) or self.slowest is None:
+    def time_limit(self, prefix: int, seconds: float, *, is_slow: bool) -> float:
+        """Return the time limit of a run. Only the head and a slow change get all `seconds`."""
+        if prefix == 0 or is_slow or self.slowest is None:
             return seconds
         return min(seconds, overdue_after(self.slowest))
 

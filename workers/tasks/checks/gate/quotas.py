@@ -82,12 +82,20 @@ class QuotaRule:
         return first if first.size < middle else await self._screen(stack, middle, high)
 
     async def _judge(self, stack: Stack, position: int, finder: Finder) -> Screened:
-        item, before = stack.items[position], await self._count(stack, position, finder, tries=2)
+        """Judge one change. A miss counts only if it recurs after a new run of the finder on the head."""
+        screened = await self._judge_once(stack, position, finder, is_fresh=False)
+        if screened.size == 0:
+            return await self._judge_once(stack, position, finder, is_fresh=True)
+        return screened
+
+    async def _judge_once(self, stack: Stack, position: int, finder: Finder, *, is_fresh: bool) -> Screened:
+        item = stack.items[position]
+        before = await self._count(stack, position, finder, is_fresh=is_fresh)
         if isinstance(before, UnreadableFinder):
             # Nobody is to blame, but the queue must move. The job's next count ends it, if this lasts.
             void = Void(reason=clean_text(f"the finder fails without this change: {before}", self.redact))
             return Screened(position, replace(item.record, payload=void))
-        after = await self._count(stack, position + 1, finder, tries=2)
+        after = await self._count(stack, position + 1, finder, is_fresh=is_fresh)
         if isinstance(after, UnreadableFinder):
             miss: Miss | None = Miss(f"the finder fails with this change: {after.reason}")
         elif (miss := await self._hidden_stop(stack, position, position + 1, finder, before, after)) is None:
@@ -125,18 +133,19 @@ class QuotaRule:
         return await asyncio.to_thread(with_prefix, head, stack, prefix)
 
     async def _count(
-        self, stack: Stack, prefix: int, finder: Finder, tries: int = 1
+        self, stack: Stack, prefix: int, finder: Finder, *, is_fresh: bool = False
     ) -> Census | UnreadableFinder:
-        return await self._run(stack, finder, await self._tree(stack, prefix), tries)
+        return await self._run(stack, finder, await self._tree(stack, prefix), is_fresh=is_fresh)
 
     async def _run(
-        self, stack: Stack, finder: Finder, tree: SnapshotTree, tries: int = 1
+        self, stack: Stack, finder: Finder, tree: SnapshotTree, *, is_fresh: bool = False
     ) -> Census | UnreadableFinder:
         assert stack.head.base.gate is not None, "only a workspace with a gate has a stack"
         try:
-            return await self.finders.count(finder, tree, stack.head.base.gate.seconds, CommandLog())
+            seconds = stack.head.base.gate.seconds
+            return await self.finders.count(finder, tree, seconds, CommandLog(), is_fresh=is_fresh)
         except UnreadableFinder as error:
-            return error if tries == 1 else await self._run(stack, finder, tree, tries - 1)
+            return error
 
     def _returned(self, stack: Stack, item: Stacked, miss: Miss) -> ProposalRecord:
         if miss.is_obsolete:  # without edits it lands as no change, which ends its task

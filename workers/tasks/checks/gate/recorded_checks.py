@@ -12,7 +12,7 @@ from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.tasks.checks.gate.checker import Checker, CheckRequest
-from codeconvoy.workers.tasks.checks.gate.search import CheckRun, latest_failures
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun, latest_failures
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.redact_results import clean_text
 
@@ -76,12 +76,11 @@ class RecordedChecks:
     def _ended(
         self, begun: CheckBegun, run: CheckRun, earlier: Sequence[CheckRun], seconds: float
     ) -> CheckEnded:
-        failures = latest_failures(
-            [run for run in earlier if run.has_verdict and not (run.tests or run.is_cut_short)]
-        )
+        ended = [run for run in earlier if run.failed_prerequisite is None and not run.is_cut_short]
+        failures = latest_failures([run for run in ended if run.is_verdict])
         if not failures and run.earlier_failure:
             failures = [CheckRun(CheckOutcome.FAILED, self.clean(run.earlier_failure))]
-        is_flaky = run.has_passed and not run.tests and bool(failures)
+        is_flaky = run.has_passed and run.is_verdict and bool(failures)
         shown = failures[-1] if is_flaky else run
         return CheckEnded(
             run_id=begun.run_id,

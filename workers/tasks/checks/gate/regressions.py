@@ -2,7 +2,7 @@
 
 import posixpath
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest
@@ -22,22 +22,22 @@ class Regressions:
 
 
 def find_regressions(
-    head: Sequence[JunitReport], report: JunitReport, deleted: Collection[str], *, is_alone: bool
+    head: JunitReport | None, report: JunitReport, deleted: Collection[str], *, may_reveal: bool
 ) -> Regressions:
     """Return what is worse with a change than on the head.
 
     Args:
-        head: the reports of the head's failed runs, the latest at the end; empty if it is green.
+        head: the report of the head's failed run; None if it is green.
         report: that of the run with the change.
         deleted: the paths that the change deletes.
-        is_alone: the run holds one proposal. In a stack, one's repair would excuse another's failing test.
+        may_reveal: if an old failure is gone, tests that did not run on the head may fail.
     """
-    new = report.failed.difference(*(head_report.failed for head_report in head))
-    if not head:
-        return Regressions(frozenset(map(str, new)))
-    if is_alone:
-        new -= _may_be_old(new, head[-1], report)
-    return Regressions(frozenset(map(str, new)), frozenset(map(str, _lost(head[-1], report, deleted))))
+    if head is None:
+        return Regressions(frozenset(map(str, report.failed)))
+    new = report.failed - head.failed
+    if may_reveal:
+        new -= _may_be_old(new, head, report)
+    return Regressions(frozenset(map(str, new)), frozenset(map(str, _lost(head, report, deleted))))
 
 
 def _may_be_old(new: frozenset[ReportedTest], head: JunitReport, report: JunitReport) -> set[ReportedTest]:

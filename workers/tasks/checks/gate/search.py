@@ -1,86 +1,28 @@
-"""Decides the gate's next move from the runs of the check so far. Pure, and no part of any log.
+"""The gate's policy: its next move, from the runs so far. Pure, and no part of any log.
 
-Queued proposals are stacked on the head. Prefix n is the head with the first n of them, so prefix 0 is the
-head. The whole stack is checked first. If it fails, shorter prefixes are checked, until one can land or the
-first proposal fails alone.
+1. A prefix that has passed lands. The whole stack is checked first.
+2. After a failure, the search narrows down to the first proposal. `recheck` only guides it.
+3. That proposal is blamed if it fails, a new run of the head does not, and it fails again alone.
+4. If it can't be installed or is slow, it waits behind the others. Then its agent is asked, once for free.
+5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
+   lands if the workspace has ever passed. If it has not, changes land one at a time.
 """
 
-from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import takewhile
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
-from codeconvoy.workers.tasks.checks.blame import Blame, Observation, assign_blame
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from codeconvoy.workers.tasks.checks.gate.regressions import Regressions, find_regressions
-from codeconvoy.workers.tasks.checks.time_limits import describe_overdue, is_overdue
+from codeconvoy.workers.tasks.checks.gate.evidence import (
+    FLAKY_FAILURES,
+    CheckRun,
+    Doubt,
+    Evidence,
+    latest_failures,
+)
+from codeconvoy.workers.tasks.checks.gate.regressions import Regressions
+from codeconvoy.workers.tasks.checks.time_limits import is_overdue
 
-FAILURES, FLAKY_FAILURES = 2, 4
-"""Failed runs before a head is red or a proposal is blamed: normally, and once the check has been flaky."""
 MAX_RECHECKED = 50
 """Failed tests with which the culprit is searched."""
-SINGLY_SHARE = 0.5
-"""The share of a whole run's time that may be spent on running failed tests one by one."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class CheckRun(CommandOutcome):
-    """An outcome of the check, with its place in the search. `junit` is None unless it lists a test."""
-
-    tests: tuple[str, ...] = ()
-    """The tests to which the run was limited; empty: it was the whole check."""
-    is_cut_short: bool = False
-    """The run was stopped before the gate's time limit, because it took far longer than the others."""
-    arguments: Mapping[str, str] = field(default_factory=dict)
-    """The argument of `recheck` for each failed test; empty if the test can't be named."""
-    order: int = 0
-    """A run with a higher number has begun after this one had ended."""
-    proposals: int = 0
-    """The number that were stacked on the head for it. Some of them may have landed since."""
-
-    @property
-    def failed_tests(self) -> frozenset[str]:
-        return frozenset(map(str, self.junit.failed if self.junit else ()))
-
-
-@dataclass(frozen=True, slots=True)
-class Evidence:
-    """All that the search knows of a stack."""
-
-    runs: Sequence[Sequence[CheckRun]]
-    """The runs on each prefix, from the head to the whole stack."""
-    width: int = 1
-    """The number of runs that may start together."""
-    is_flaky: bool = False
-    """The check has passed and failed on one tree before."""
-    can_recheck: bool = False
-    risky: frozenset[int] = frozenset()
-    """The positions, from 1, of the proposals that must never land unchecked."""
-    is_half_landed: bool = False
-    """The head is inside a batch, so it may be red only because the rest of that batch is missing."""
-    deleted: Mapping[int, Collection[str]] = field(default_factory=dict)
-    """The paths that each prefix deletes."""
-    may_be_slow: bool = False
-    """The first proposal's `Terms.may_be_slow`."""
-
-    @property
-    def size(self) -> int:
-        return len(self.runs) - 1
-
-    def whole_runs(self, prefix: int) -> list[CheckRun]:
-        """Return the runs of the whole check. A single proposal fails only by the full time limit."""
-        return [run for run in self.runs[prefix] if not (run.tests or (run.is_cut_short and prefix <= 1))]
-
-    def recheck(self, prefix: int, tests: tuple[str, ...]) -> CheckRun | None:
-        """Return the latest run of exactly these tests."""
-        return next((run for run in reversed(self.runs[prefix]) if run.tests == tests), None)
-
-    def regressions(self, prefix: int, run: CheckRun) -> Regressions:
-        """Return the tests that are worse in a run on a prefix than on the head."""
-        if run.junit is None:
-            return Regressions()
-        head = [run.junit for run in latest_failures(self.whole_runs(0)) if run.junit]
-        return find_regressions(head, run.junit, self.deleted.get(prefix, ()), is_alone=prefix == 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,193 +43,206 @@ class LandBatch:
 
 
 @dataclass(frozen=True, slots=True)
-class BlameFirst:
-    """Send the first proposal back."""
+class Postpone:
+    """Let the others pass the first proposal, and try it again later."""
+
+    doubt: Doubt
+    run: CheckRun
+
+
+@dataclass(frozen=True, slots=True)
+class SendBack:
+    """Return the first proposal to its author. With the doubt `HEAD`, end its job instead."""
 
     run: CheckRun
+    doubt: Doubt | None = None
     regressions: Regressions = field(default_factory=Regressions)
     is_unproven: bool = False
     """The proposal is not at fault, but it must not land unchecked, and the head is red."""
-    overdue: str = ""
-    """Set if the run has not failed, but was cut short. It compares the durations."""
 
 
-def latest_failures(runs: Sequence[CheckRun]) -> list[CheckRun]:
-    return list(takewhile(lambda run: not run.has_passed, reversed(runs)))[::-1]
+Move = RunChecks | LandBatch | Postpone | SendBack
+_RUN_HEAD = RunChecks((0,))
+_RUN_ALONE = RunChecks((1,))
 
 
-def judge_head(evidence: Evidence) -> bool | None:
-    """Return whether the head is green; None if that takes another run. A pass overrules earlier failures."""
-    runs = evidence.whole_runs(0)
-    if runs and runs[-1].has_passed:
-        return True
-    return (
-        False if len(latest_failures(runs)) >= (FLAKY_FAILURES if evidence.is_flaky else FAILURES) else None
-    )
-
-
-def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
-    runs = [(prefix, run) for prefix in range(1, evidence.size + 1) for run in evidence.whole_runs(prefix)]
-    if passed := [prefix for prefix, run in runs if run.has_passed]:
+def next_move(evidence: Evidence) -> Move:
+    size = evidence.prefixes[-1]
+    judged = [prefix for prefix in evidence.prefixes if evidence.verdicts(prefix)]
+    if passed := [prefix for prefix in judged if evidence.verdicts(prefix)[-1].has_passed]:
         return LandBatch(passed[-1])
-    if (alone := [run for run in evidence.runs[1] if not run.tests]) and alone[-1].is_cut_short:
-        return _on_cut_short(evidence, alone[-1])
-    if not runs:
-        return RunChecks((*_spread(0, evidence.size, evidence.width - 1), evidence.size))
-    is_green, head = judge_head(evidence), evidence.whole_runs(0)
-    if is_green:
-        return _find_culprit(evidence, runs[0][0])
-    # The head may have been red only during an outage.
-    if is_green is None or head[-1].order < min(run.order for _, run in runs):
-        return RunChecks((0,))
-    if not head[-1].failed_tests:
-        return RunChecks((0,)) if head[-2].failed_tests else _on_red_head(evidence)
-    if no_worse := [prefix for prefix, run in runs if _is_no_worse(evidence, prefix, run)]:
-        return LandBatch(no_worse[-1], Basis.NO_NEW_FAILURES)
-    return _find_culprit(evidence, runs[0][0])
+    if not judged:
+        return RunChecks((*_spread(0, size, evidence.width - 1), size))
+    if evidence.is_green:
+        return _find_culprit(evidence, judged[0])
+    if evidence.is_green is None or evidence.is_due(0):
+        return _RUN_HEAD
+    if evidence.has_red_report:
+        return _land_no_worse(evidence, judged) or _find_culprit(evidence, judged[0])
+    return _go_one_at_a_time(evidence)
 
 
-def _on_cut_short(evidence: Evidence, stopped: CheckRun) -> RunChecks | BlameFirst:
-    """Ask the first proposal's author if the head is much quicker. Otherwise give it the full time limit."""
-    if evidence.may_be_slow:
-        return RunChecks((1,))
-    if not (head := evidence.whole_runs(0)) or head[-1].order < stopped.order:
-        return RunChecks((0,))
-    if is_overdue(stopped, head[-1]):
-        return BlameFirst(stopped, overdue=describe_overdue(stopped, head[-1]))
-    return RunChecks((1,))
+# A red head ---------------------------------------------------------------------------------------
 
 
-def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
-    """Return whether the red head explains a failed run."""
-    if (
-        run.status is not CheckOutcome.FAILED
-        or run.junit is None
-        or run.is_incomplete
-        or evidence.regressions(prefix, run).names
-    ):
-        return False
+def _land_no_worse(evidence: Evidence, judged: list[int]) -> Move | None:
+    for prefix in reversed(judged):
+        if not _is_worse(evidence, prefix, run := evidence.verdicts(prefix)[-1]):
+            return _land_on_red(evidence, run, LandBatch(prefix, Basis.NO_NEW_FAILURES))
+    return None
+
+
+def _go_one_at_a_time(evidence: Evidence) -> Move:
+    """Decide about the first proposal on a red head without a report."""
+    candidates = evidence.prefixes if evidence.is_half_landed else (1, evidence.prefixes[-1])
+    if untried := [prefix for prefix in candidates if not evidence.verdicts(prefix)]:
+        return RunChecks((untried[0],))
+    if evidence.is_due(1):
+        return _RUN_ALONE
+    head = evidence.head
+    if evidence.was_green or head.failed_prerequisite is not None:
+        is_over = Doubt.HEAD in evidence.first.expired
+        return SendBack(head, Doubt.HEAD) if is_over else Postpone(Doubt.HEAD, head)
+    alone = evidence.verdicts(1)[-1]
+    if _is_worse(evidence, 1, alone):
+        return _judge_first(evidence)
+    if evidence.needs_check:
+        return _land_on_red(evidence, alone, SendBack(alone, is_unproven=True))
+    return _land_on_red(evidence, alone, LandBatch(1, Basis.UNCHECKED))
+
+
+def _land_on_red(evidence: Evidence, run: CheckRun, move: Move) -> Move:
+    """Make a move that relies on a red head, if the head still fails in the same way after a run."""
+    *_, before, latest = failures = latest_failures(evidence.verdicts(0))
+    is_steady = _failure_of(before) == _failure_of(latest) or len(failures) >= FLAKY_FAILURES
+    return move if is_steady and latest.order > run.order else _RUN_HEAD
+
+
+def _failure_of(run: CheckRun) -> object:
+    return run.status, run.failed_tests, run.failed_commands
+
+
+def _is_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
+    """Return whether a run has a failure that the head does not explain."""
+    head = evidence.head
+    if run.has_passed or head.has_passed:
+        return not run.has_passed
+    if run.failed_prerequisite is not None or run.is_cut_short:
+        return True
+    if not evidence.has_red_report:  # each named command counts as a test
+        return bool(run.failed_commands - head.failed_commands) or (run.timed_out and not head.timed_out)
+    if run.status is not CheckOutcome.FAILED or run.junit is None or evidence.regressions(prefix, run).names:
+        return True
+    assert head.junit is not None, "the head has a report"
     # If all tests pass, a later step of the check fails, which the head may never have reached.
-    on_head = (run.junit.tests for run in latest_failures(evidence.whole_runs(0)) if run.junit)
-    return bool(run.junit.failed) or (prefix == 1 and run.junit.tests >= max(on_head))
+    return not (run.junit.failed or (prefix == 1 and run.junit.tests >= head.junit.tests))
 
 
-def _on_red_head(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
-    """Let proposals land, since it may take several of them to fix the head."""
-    untried = [prefix for prefix in range(1, evidence.size + 1) if not evidence.whole_runs(prefix)]
-    if evidence.is_half_landed and untried:
-        return RunChecks(tuple(untried[: evidence.width]))
-    if size := min(evidence.risky, default=evidence.size + 1) - 1:
-        return LandBatch(size, Basis.UNCHECKED)
-    return RunChecks((1,)) if 1 in untried else BlameFirst(evidence.whole_runs(1)[-1], is_unproven=True)
+# The search ---------------------------------------------------------------------------------------
 
 
-def _find_culprit(evidence: Evidence, failing: int) -> RunChecks | BlameFirst:
-    """Narrow down the shortest prefix that has failed."""
-    whole = evidence.whole_runs(failing)[-1]
-    tests = tuple(sorted(evidence.regressions(failing, whole).failed))[:MAX_RECHECKED]
-    # A proposal that has failed alone needs no search, unless rechecks have led to it.
-    is_searching = failing > 1 or evidence.recheck(1, tests) is not None
-    can_recheck = evidence.can_recheck and "" not in map(whole.arguments.get, tests)
-    if can_recheck and tests and is_searching and (move := _recheck(evidence, failing, tests, whole)):
-        return move
-    return _prove(evidence) if failing == 1 else RunChecks(_spread(0, failing, evidence.width))
-
-
-def _recheck(
-    evidence: Evidence, failing: int, tests: tuple[str, ...], whole: CheckRun
-) -> RunChecks | BlameFirst | None:
-    """Search with the tests that have failed in `whole`. Return None if that needs whole runs."""
-    runs = {n: run for n in range(failing + 1) if (run := evidence.recheck(n, tests))}
-    # Only the report counts: the command also fails on a prefix that doesn't have such a test yet.
-    first_bad = min((n for n, run in runs.items() if run.failed_tests.intersection(tests)), default=None)
-    if first_bad is None:
-        if failing not in runs:
-            return RunChecks((failing,), tests)
-        # Tests that pass alone are flaky, or fail only after others. A second whole run tells which.
-        failures = sum(len(evidence.whole_runs(prefix)) for prefix in range(1, evidence.size + 1))
-        return RunChecks((failing,)) if runs[failing].has_passed and failures == 1 else None
-    if first_bad == 0:
-        return None
-    last_good = max((n for n in runs if n < first_bad), default=-1)
+def _find_culprit(evidence: Evidence, failing: int) -> Move:
+    """Narrow down the shortest prefix that has failed. The proposals before the culprit land on the way."""
+    if failing == 1:
+        return _judge_first(evidence)
+    guide = _choose_guide(evidence, failing)
+    signs = _read_guide(evidence, guide, failing) if guide else {}
+    # A guide may be wrong: a test that relies on others can fail by itself, or only after them.
+    if guide is None or signs.get(0, False) or not signs.get(failing, True):
+        return RunChecks(_spread(0, failing, evidence.width))
+    first_bad = min((prefix for prefix, fails in signs.items() if fails), default=failing)
+    last_good = max((prefix for prefix in signs if prefix < first_bad), default=0)
     if first_bad - last_good > 1:
-        return RunChecks(_spread(last_good, first_bad, evidence.width), tests)
-    if last_good > 0:
-        return _recheck_singly(evidence, last_good, runs[last_good], whole) or RunChecks((last_good,))
-    return _prove(evidence, tests if _is_recheck_enough(evidence, runs[0], runs[1]) else ())
+        return RunChecks(_spread(last_good, first_bad, evidence.width), guide.tests)
+    return RunChecks((last_good,)) if last_good else _judge_first(evidence)
 
 
-def _is_recheck_enough(evidence: Evidence, without: CheckRun, alone: CheckRun) -> bool:
-    """Return whether the rechecks without the first proposal and with it alone suffice to blame it."""
-    # Only a whole report can be compared with that of a red head.
-    if not judge_head(evidence) or evidence.is_flaky:
-        return False
-    # If nothing has run on the head, the failed test may be an old one that never passes by itself.
-    if without.junit is None and not alone.failed_tests.issuperset(alone.tests):
-        return False
-    # The agent must also get the failure of a test that fails only after others.
-    return all(
-        whole.failed_tests.intersection(run.tests) <= run.failed_tests
-        for prefix in range(1, evidence.size + 1)
-        for whole in evidence.whole_runs(prefix)
-        for run in evidence.runs[prefix]
-        if run.junit
-    )
+def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
+    """Return a kind of run that is much cheaper than a verdict; None if there is none."""
+    verdict = evidence.verdicts(failing)[-1]
+    tests = tuple(sorted(evidence.regressions(failing, verdict).failed))[:MAX_RECHECKED]
+    if evidence.can_recheck and tests and "" not in map(verdict.arguments.get, tests):
+        return RunChecks((), tests)
+    return None
 
 
-def _recheck_singly(
-    evidence: Evidence, prefix: int, together: CheckRun, whole: CheckRun
-) -> RunChecks | BlameFirst | None:
-    """Look for an earlier culprit if a recheck has run nothing, as pytest does if one test is missing.
-
-    Return None if there is none, or if a run for each test would run `prepare`, or take too long.
-    """
-    is_slow = together.has_prepared or len(together.tests) * together.seconds > SINGLY_SHARE * whole.seconds
-    if together.junit is not None or is_slow:
-        return None
-    failed = []
-    for test in together.tests:
-        if (run := evidence.recheck(prefix, (test,))) is None:
-            return RunChecks((prefix,), (test,))
-        if test in run.failed_tests:
-            failed.append(test)
-    return _recheck(evidence, prefix, tuple(failed), whole) if 0 < len(failed) < len(together.tests) else None
-
-
-def _prove(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | BlameFirst:
-    """Blame the first proposal, or ask for the run that the evidence lacks. `tests` may suffice for it."""
-    head, alone = evidence.whole_runs(0)[-1], evidence.whole_runs(1)
-    before = [
-        (prefix, evidence.regressions(prefix, run).names)
-        for prefix in range(1, evidence.size + 1)
-        for run in evidence.runs[prefix]
-        if not run.tests and run.order < head.order
-    ]
-    failures = [run for run in evidence.runs[1] if run.tests == tests] if tests else alone
-    history = [
-        *(Observation.FAILS_WITH for _ in before),
-        Observation.PASSES_WITHOUT,  # a red head passes the tests that are regressions
-        *(Observation.FAILS_WITH for run in failures[-1:] if run.order > head.order),
-    ]
-    if (blame := assign_blame(history)) is not Blame.CHANGE:
-        return RunChecks((1,), tests) if blame is Blame.RUN_WITH else RunChecks((0,))
-    regressions = evidence.regressions(1, failures[-1])
-    # Without names, the failure of a longer prefix is no proof: that may have its own culprit. A change that
-    # always fails, each time in another test, is at fault all the same.
-    is_steady = len(alone) >= FLAKY_FAILURES
-    if not any(
-        regressions.names & names or (prefix == 1 and (is_steady or not (regressions.names and names)))
-        for prefix, names in before
-    ):
-        return RunChecks((0,))
-    # If a stack fails by chance, all of its parts pass, and the search always ends at its last proposal.
-    may_be_chance = not tests and len(before) == 1 and len(alone) == FAILURES and alone[0].proposals > 1
-    if may_be_chance or (evidence.is_flaky and not is_steady):
-        return RunChecks((1,))
-    return BlameFirst(failures[-1], regressions)
+def _read_guide(evidence: Evidence, guide: RunChecks, failing: int) -> dict[int, bool]:
+    """Return whether the guide has failed, for each prefix on which it has run."""
+    # Only the report counts: `recheck` also fails on a prefix that doesn't have such a test yet.
+    return {
+        prefix: not run.failed_tests.isdisjoint(guide.tests)
+        for prefix in range(failing + 1)
+        for run in evidence.runs_on(prefix)
+        if run.tests == guide.tests
+    }
 
 
 def _spread(low: int, high: int, count: int) -> tuple[int, ...]:
     """Return at most `count` evenly spaced numbers between `low` and `high`, without these two."""
     count = min(count, high - low - 1)
     return tuple(low + (high - low) * part // (count + 1) for part in range(1, count + 1))
+
+
+# The first proposal -------------------------------------------------------------------------------
+
+
+def _judge_first(evidence: Evidence) -> Move:
+    """Decide about the first proposal, which is suspected. Only its own verdicts can send it back."""
+    alone = evidence.verdicts(1)
+    control = evidence.head
+    failures = [run for run in evidence.runs_on(1) if not run.has_passed]
+    if failures and control.order < failures[0].order:
+        return _RUN_HEAD
+    if evidence.is_due(1):
+        return _RUN_ALONE
+    last = alone[-1]
+    first = evidence.first
+    doubt = _doubt_about(last)
+    if doubt is Doubt.INSTALL and doubt not in first.expired:
+        return Postpone(doubt, last)
+    if doubt is Doubt.SLOW and not (first.has_agent and is_overdue(last, control)):
+        return Postpone(doubt, last)
+    if doubt is Doubt.SLOW and doubt in first.free:
+        return SendBack(last, doubt)
+    if first.is_slow and last.timed_out and doubt is None:  # the run that was cut short was its first failure
+        return SendBack(last)
+    if last.order < control.order:
+        return _RUN_ALONE
+    if not _has_failed_before(evidence, last):
+        return _RUN_HEAD
+    if evidence.is_flaky and doubt is None and len(alone) < FLAKY_FAILURES:
+        return _RUN_ALONE
+    return SendBack(last, doubt, evidence.regressions(1, last))
+
+
+def _doubt_about(run: CheckRun) -> Doubt | None:
+    if run.failed_prerequisite is not None:
+        return Doubt.INSTALL
+    return Doubt.SLOW if run.is_cut_short else None
+
+
+def _has_failed_before(evidence: Evidence, last: CheckRun) -> bool:
+    """Return whether the first proposal has failed in the same way before the control run of the head.
+
+    Neither one flaky run nor one outage, however long, can cause a failure on both sides of that run.
+    """
+    tests = _broken_tests(evidence, 1, last)
+    # A change that always fails, each time in another test, is at fault all the same.
+    is_steady = len(evidence.verdicts(1)) >= FLAKY_FAILURES
+    for prefix in evidence.prefixes:
+        for run in evidence.runs_on(prefix):
+            if run.order > evidence.head.order or not _is_worse(evidence, prefix, run):
+                continue
+            earlier = _broken_tests(evidence, prefix, run)
+            is_same = is_steady or not (tests and earlier) or not tests.isdisjoint(earlier)
+            if prefix == 1 and run.was_alone and run.is_verdict and is_same:
+                return True
+            if tests and tests <= earlier:  # without names, a batch may have failed for another reason
+                return True
+    return False
+
+
+def _broken_tests(evidence: Evidence, prefix: int, run: CheckRun) -> frozenset[str]:
+    if run.junit is None and evidence.head.has_passed:
+        return frozenset(run.name_failed_tests())
+    return evidence.regressions(prefix, run).names

@@ -1,5 +1,6 @@
 """Merges the queued proposals of a workspace onto its head, the oldest first."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from itertools import takewhile
 
@@ -11,6 +12,7 @@ from codeconvoy.schemas.job.state import MERGE_ROLE
 from codeconvoy.schemas.proposals import MergeTry, ProposalRecord, Proposed
 from codeconvoy.schemas.tasks import MergeWork, Task
 from codeconvoy.schemas.workspace.landing import moved_files, needs_merge, required_keys, strategies_of
+from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.tasks.checks.gate.stack import Stack, Stacked
@@ -23,9 +25,9 @@ _FREE = (Strategy.THREE_WAY, Strategy.STRUCTURAL)
 
 
 async def stack_queue(
-    files: FileReader, records: Records, head: WorkspaceView, limit: int
+    files: FileReader, records: Records, head: WorkspaceView, limit: int, entries: Sequence[QueueEntry]
 ) -> tuple[Stack, list[ProposalRecord]]:
-    """Stack at most `limit` proposals. Also return records that dequeue those which conflict with the head.
+    """Stack at most `limit` entries. Also return records that dequeue those which conflict with the head.
 
     A proposal that conflicts only with a stacked one stays queued: its author can't see the other side yet.
 
@@ -34,7 +36,7 @@ async def stack_queue(
     """
     stack = empty = Stack.on(files.workspaces, head)
     conflicting: list[ProposalRecord] = []
-    for entry in head.gate.queue[:MAX_LOOKED_AT]:
+    for entry in entries[:MAX_LOOKED_AT]:
         record = await records.proposal(head.name, entry.proposal)
         if record is None or not isinstance(record.payload, Proposed):
             raise Unavailable("log", f"the proposal of task {entry.task_id} is gone", "Cancel its job")

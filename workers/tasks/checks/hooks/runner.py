@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, DownloadFailed, ServiceFailed
+from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.schemas.globs import matches
@@ -139,8 +139,8 @@ class HookRunner:
             tools = await installer.prepare(after if is_reconfigured else before)
         except AgentError as error:
             outcome = outcome_of_prepare(error)
-            if isinstance(error, DownloadFailed):  # the control run would find its results in the cache
-                return HookResult(problem=f"a download failed ({error.cause})")
+            if outcome.may_be_outage:  # the control run would find its results in the cache
+                return HookResult(problem=outcome.cause)
             if isinstance(error, PrepareFailed) and error.command == manager.install:
                 return HookResult(error.describe("their installation"), cause=outcome.cause)
             return HookResult(outcome.output, cause=outcome.cause)

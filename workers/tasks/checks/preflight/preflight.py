@@ -6,7 +6,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.named_checks import shell_line
+from codeconvoy.schemas.named_checks import check_commands, shell_line
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree, describe_missing
@@ -25,6 +25,7 @@ from codeconvoy.workers.tasks.checks.whole_check import run_check
 
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
+_OUTAGE_REMEDY = "If the network or a package index is down, try again later: retries did not help"
 REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
 
 
@@ -54,9 +55,11 @@ async def run_preflight(
     check_directory(tree, setup.directory)
     missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
     outcome = await run_check(commands, tree, seconds, reuse)
-    if outcome.failed_prerequisite in (Prerequisite.PREPARE, Prerequisite.DOWNLOAD):
+    if outcome.failed_prerequisite is Prerequisite.PREPARE:
         output = outcome.output
-        remedy = missing + (outcome.remedy or remedy_for_prepare(setup.prepare, output))
+        remedy = missing + remedy_for_prepare(setup.prepare, output)
+        if outcome.may_be_outage:
+            remedy += f". {_OUTAGE_REMEDY}"
         reason = f"{outcome.cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
         return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
     verdict = await asyncio.to_thread(_judge, outcome, tree, setup, seconds)
@@ -67,6 +70,19 @@ async def run_preflight(
     )
     checked = replace(verdict, reason=verdict.reason + warnings, remedy=remedy, durations=outcome.durations)
     return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
+
+
+def after_earlier_pass(checked: Checked) -> Checked:
+    """Return a preflight's result for a workspace that has passed before, where nothing lands unchecked."""
+    if not checked.checks_nothing:
+        return checked
+    warning = "Warning: the branch has passed before, so only changes that make the check pass can land"
+    reason = f"{_describe_red(checked.exit_code, checked.cause)}\n{warning}"
+    return replace(checked, reason=reason, checks_nothing=False)
+
+
+def _describe_red(exit_code: int, cause: str) -> str:
+    return f"the check fails before any change (exit status {exit_code}): {cause}"
 
 
 def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
@@ -98,10 +114,14 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
     if lack := find_symptom(Fault.ENVIRONMENT, outcome.excerpt):
         reason = f"the check needs {lack.need}, which the sandbox lacks: {shorten(lack.line)}"
         return red(executed=False, reason=reason, remedy=lack.remedy)
-    reason = f"the check fails before any change (exit status {code}): {outcome.cause}"
+    reason = _describe_red(code, outcome.cause)
     if outcome.junit is not None and outcome.junit.failed:
         return red(executed=True, reason=reason, remedy=diagnosis.remedy)
     why = problem or ("its report lists no failed test" if outcome.junit else "it has no check_report")
-    reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
+    if len(check_commands(setup.check)) > len(outcome.failed_commands) > 0:
+        names = ", ".join(sorted(outcome.failed_commands))
+        reason += f"\nWarning: nothing is checked by {names} until it passes: {why}"
+    else:
+        reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
     remedy = ". ".join(filter(None, (diagnosis.remedy, problem and REPORT_REMEDY)))
     return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy)

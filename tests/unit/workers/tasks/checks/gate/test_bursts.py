@@ -1,43 +1,22 @@
-"""Proposals that arrive in a burst share a run of the check."""
+"""A change waits a little for agents that still work, so that they share a run of the check."""
 
-import asyncio
+from random import Random
 
 import pytest
 
-from codeconvoy.workers.tasks.checks.gate.gate import burst_wait
-from tests.support.worlds.gate_world import GateWorld
+from tests.simulation.gate_job import GateJob, Goal
+from tests.simulation.gate_project import Project, Trait
 
 
-@pytest.mark.parametrize(
-    ("queued_at", "check_seconds", "wait"),
-    [
-        (10_000, 10, 1.5),
-        (9_500, 10, 1.0),
-        (1_100, 10, 0),
-        (10_000, 600, 3),
-        (90_001, 10, 1.5),
-        (10_000, 0, 0),
-    ],
-)
-def test_the_wait_for_a_burst_is_a_small_part_of_the_check(queued_at, check_seconds, wait):
-    assert burst_wait(queued_at, 10_000, check_seconds) == pytest.approx(wait)
+def play(*ends: float) -> GateJob:
+    goals = [Goal(f"new{number}", end, [Trait.SOUND]) for number, end in enumerate(ends)]
+    return GateJob(Project(Random(0), seconds=50), {"base": Trait.SOUND}, goals).play()
 
 
-@pytest.mark.parametrize(("late", "runs"), [("c", [3]), ("cdefghijklmnopqrs", [16, 3])])
-def test_a_late_proposal_of_a_burst_joins_the_batch_until_that_is_full(monkeypatch, late, runs):
-    world, coming, sleep = GateWorld({"base": b"fine"}), list(late), asyncio.sleep
-    world.measure(600)
+@pytest.mark.parametrize(("second_end", "batches"), [(9, [2]), (11, [1, 1])])
+def test_a_change_waits_for_a_fifth_of_a_run(second_end, batches):
+    assert [request.prefix for request in play(0, second_end).requests] == batches
 
-    async def arrive(seconds):
-        if seconds > 1 and coming:
-            world.queue(name := coming.pop(0), {name: b"fine"})
-        await sleep(0)
 
-    monkeypatch.setattr(asyncio, "sleep", arrive)
-    for name in "ab":
-        world.queue(name, {name: b"fine"})
-    world.drain()
-    while coming:
-        world.queue(name := coming.pop(0), {name: b"fine"})
-    world.drain()
-    assert [request.prefix for request in world.requests] == runs
+def test_the_last_change_of_a_job_does_not_wait():
+    assert play(0).loop.time() == 50

@@ -4,11 +4,11 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.workers.tasks.checks.gate.search import CheckRun
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from tests.support.worlds.gate_world import LIMIT_SECONDS, GateWorld
 
 
-def world_with(seconds: float, head_seconds: float = 1) -> GateWorld:
+def world_with(seconds: float, head_seconds: float = 1, is_silent: bool = True) -> GateWorld:
     """Return a gate whose check has taken a second, and takes so many with the file `slow`."""
     world = GateWorld({"a": b""})
     world.measure(1)
@@ -16,7 +16,8 @@ def world_with(seconds: float, head_seconds: float = 1) -> GateWorld:
     async def take_time(request):
         needed = seconds if "slow" in request.stack.edited(request.prefix) else head_seconds
         status = CheckOutcome.TIMED_OUT if needed > request.seconds else CheckOutcome.PASSED
-        return CheckRun(status, "output", seconds=min(needed, request.seconds))
+        took = min(needed, request.seconds)
+        return CheckRun(status, "output", seconds=took, last_output_seconds=0 if is_silent else took)
 
     world.interfere = take_time
     return world
@@ -37,12 +38,25 @@ def test_the_author_of_a_hang_is_asked_after_one_short_run_and_the_others_land()
 
 
 @pytest.mark.parametrize(("seconds", "kind"), [(500, AnswerKind.LANDED), (9_999, AnswerKind.SENT_BACK)])
-def test_a_change_whose_author_was_asked_gets_the_whole_time_limit(seconds, kind):
+def test_a_change_that_comes_again_unchanged_gets_the_whole_time_limit_after_the_others(seconds, kind):
     world = world_with(seconds)
-    world.queue("slow", {"slow": b""}, may_be_slow=True)
+    world.queue("slow", {"slow": b""})
     world.drain()
-    answer = world.answer("slow")
-    assert (set(limits(world)), answer.kind, answer.is_overdue) == ({LIMIT_SECONDS}, kind, False)
+    world.queue("again", {"slow": b""}, may_be_slow=True)
+    world.queue("other", {"other": b""})
+    world.drain()
+    assert limits(world) == [120, LIMIT_SECONDS]
+    assert world.answer("other").change == 1
+    assert world.answer("again").kind is kind
+    assert not world.answer("again").is_free
+
+
+def test_a_change_that_still_prints_output_lands_without_a_question():
+    world = world_with(seconds=500, is_silent=False)
+    for name in ("slow", "other"):
+        world.queue(name, {name: b""})
+    world.drain()
+    assert [world.answer(name).change for name in ("other", "slow")] == [1, 2]
 
 
 def test_nobody_is_asked_if_the_machine_has_become_slow():

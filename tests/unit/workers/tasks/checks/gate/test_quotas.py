@@ -23,7 +23,7 @@ class Campaign(GateWorld):
         world = self
 
         class Rule(QuotaRule):
-            async def _count(self, stack, prefix, finder, tries=1):
+            async def _count(self, stack, prefix, finder, is_fresh=False):
                 edited = {path: stack.blobs[entry.blob] for path, entry in stack.edited(prefix).items()}
                 return world.count(world.holds() | edited)
 
@@ -76,6 +76,25 @@ def test_only_the_change_that_misses_its_quota_goes_back(content, cause):
     world.drain()
     assert world.holds() == dict.fromkeys(FILES, b"new") | {"d": b"old"}
     assert world.answer("d").misses_quota and cause in world.answer("d").check_cause
+
+
+@pytest.mark.parametrize("lasts", [1, 2])
+def test_a_miss_counts_only_if_it_recurs_after_a_new_run_on_the_head(lasts):
+    world = Campaign({"a.txt": b"old"})
+    count = world.gate._quotas._count
+    runs = []
+
+    class Rule(type(world.gate._quotas)):
+        async def _count(self, stack, prefix, finder, is_fresh=False):
+            runs.append((prefix, is_fresh))
+            has_crashed = prefix == 1 and len(runs) <= 2 * lasts
+            return UnreadableFinder("it crashed") if has_crashed else await count(stack, prefix, finder)
+
+    world.gate._quotas = Rule(None, None, PATTERN_REDACTOR)
+    world.fix("a.txt", {"a.txt": b"new"})
+    world.drain()
+    assert runs[:4] == [(0, False), (1, False), (0, True), (1, True)]
+    assert bool(world.blamed()) == (lasts == 2)
 
 
 def test_the_fixes_of_others_do_not_cover_new_problems():
@@ -150,7 +169,7 @@ def test_a_syntax_error_that_the_finder_hides_is_no_common_cause(tmp_path, edit,
         async def _tree(self, stack, prefix):
             return base.with_file("a.py", edit) if prefix else base
 
-        async def _run(self, stack, finder, tree, tries=1):
+        async def _run(self, stack, finder, tree, is_fresh=False):
             return world.count(files) if tree is base else census_of([])
 
         async def _written(self, stack, position):

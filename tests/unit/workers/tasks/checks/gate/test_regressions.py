@@ -33,7 +33,7 @@ def report(results):
     ],
 )
 def test_only_what_was_better_on_the_head_counts(head, change, blamed):
-    assert find_regressions([report(head)], report(change), (), is_alone=True).names == set(blamed.split())
+    assert find_regressions(report(head), report(change), (), may_reveal=True).names == set(blamed.split())
 
 
 def surefire(module, name):
@@ -55,5 +55,5 @@ def surefire(module, name):
 def test_a_report_may_vanish_only_with_its_tests(remaining, deleted, is_lost):
     old = frozenset([surefire("a", "OldTest")])
     head = JunitReport(frozenset([surefire("b", "CartTest")]), old)
-    found = find_regressions([head], JunitReport(frozenset(remaining), old), deleted, is_alone=True)
+    found = find_regressions(head, JunitReport(frozenset(remaining), old), deleted, may_reveal=True)
     assert found.lost == ({"shop.CartTest::adds"} if is_lost else set())

@@ -13,9 +13,9 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.gate.search import CheckRun
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from tests.support.fakes.workspaces import NAME
-from tests.support.worlds.gate_world import GateWorld, report_of, runner_with
+from tests.support.worlds.gate_world import GateWorld, runner_with
 
 REMEMBERED = CheckRun(CheckOutcome.PASSED, "ok", is_remembered=True, has_older_pass=True)
 
@@ -113,17 +113,3 @@ def test_a_failure_outside_of_the_gate_makes_its_pass_flaky() -> None:
     world.queue("sound", {"b": b"fine"})
     world.drain()
     assert (world.state.green, world.state.flaky) == (1, 1)
-
-
-def test_a_run_that_was_stopped_early_does_not_show_that_a_change_is_no_worse() -> None:
-    world = GateWorld({"a": b""}, has_report=True)
-
-    async def lint_has_begun_to_fail(request):
-        failed = ["lint"] + ["slow"] * (request.prefix > 0 and not request.stops_early)
-        report = report_of(failed, ["quick"])
-        return CheckRun(CheckOutcome.FAILED, "failed", report, is_incomplete=request.stops_early)
-
-    world.interfere = lint_has_begun_to_fail
-    world.queue("faulty", {"b": b"breaks the slow command"})
-    world.drain()
-    assert (world.log.workspace.changes, world.blamed()) == (0, {"faulty"})

@@ -5,7 +5,6 @@ import sys
 
 import pytest
 
-from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
@@ -14,6 +13,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
+from codeconvoy.workers.tasks.checks import time_limits
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
@@ -86,7 +86,9 @@ def test_a_module_whose_report_vanishes_is_a_new_failure(tmp_path):
     assert workspace.round("typo").answer.failed_tests is None
 
 
-def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_land(tmp_path):
+def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_land(tmp_path, monkeypatch):
+    monkeypatch.setattr(time_limits, "PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(time_limits, "MIN_PAUSE_SECONDS", 0)
     world = GitWorld(repository(tmp_path / "repo", {"a.txt": b"a\n"}))
     service = ServiceSpec(start="echo out of disk; exit 1", ready="false")
     world.imported(check="true", gate=GateSettings(seconds=int(WAIT_SECONDS), services={"db": service}))
@@ -97,6 +99,8 @@ def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_lan
     files = FileReader(world.log, world.cache)
     checks = RecordedChecks(SandboxChecker(Snapshots(files), Preparations(world.cache)), world.access.writer)
     queue = world.log.workspace.gate.queue
-    with pytest.raises(Unavailable, match="out of disk"):
-        asyncio.run(Gate(files, world.log, checks).serve(world.log.workspace.name, queue[0].proposal))
-    assert (world.log.workspace.gate.queue, world.log.workspace.changes) == (queue, 0)
+    asyncio.run(Gate(files, world.log, checks).serve(world.log.workspace.name, queue[0].proposal))
+    answer = world.log.workspace.round("task").answer
+    assert answer.is_head_red
+    assert "out of disk" in answer.check_output
+    assert world.log.workspace.changes == 0

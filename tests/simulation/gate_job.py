@@ -1,0 +1,221 @@
+"""One job at the real gate, on a virtual clock, judged by an oracle that knows the truth about each tree."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from random import Random
+from types import SimpleNamespace
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.gate_records import CheckFailed, GateConfigured, GateSettings
+from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.proposals import Edit, Proposed, Terms
+from codeconvoy.schemas.results import Checked, Worked
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
+from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.time_limits import PATIENCE_SECONDS
+from tests.simulation.gate_project import LIMIT_SECONDS, Outage, Project, Trait, Tree, faults_of
+from tests.support.fakes.workspaces import NAME
+from tests.support.worlds.gate_world import GateWorld
+from tests.support.worlds.task_world import a_task
+
+REPAIR_SHARE = 0.3
+"""The time in which an agent answers the gate, as a share of a run."""
+_TRAITS = dict.fromkeys(Trait, 1) | {Trait.SOUND: 12, Trait.BROKEN: 4}
+
+
+@dataclass(frozen=True, slots=True)
+class Goal:
+    """An agent, which proposes these versions of its file in turn, and then repeats the last."""
+
+    path: str
+    ends_at: float
+    versions: Sequence[Trait]
+
+
+class GateJob(GateWorld):
+    """`problems` has what the oracle has found, and `verdicts` counts the whole runs from scratch."""
+
+    def __init__(self, project: Project, base: Tree, goals: Sequence[Goal], width: int = 1) -> None:
+        super().__init__(base)
+        self.project = project
+        self.goals = goals
+        self.problems: list[str] = []
+        self.verdicts = 0
+        self.lost_rounds: list[str] = []
+        self.has_ended = False
+        self._tree = dict(base)
+        self._working = {goal.path for goal in goals}
+        self._queued: dict[str, bytes] = {}
+        self._answers: dict[str, asyncio.Future[Answer]] = {}
+        self._work = asyncio.Queue()
+        self.gate = Gate(self.files, self.log, RecordedChecks(self, self.writer), width, jobs=self)
+        recheck = "recheck" if project.has_recheck else ""
+        settings = GateSettings(seconds=LIMIT_SECONDS, recheck=recheck, fresh_check=True)
+        self.log.add(self.record(GateConfigured(settings=settings), ""))
+        self._fold = self.log.add
+        self.log.add = self._observe
+
+    def play(self) -> "GateJob":
+        self.loop.run_until_complete(self._play())
+        self.problems += self.loop.errors
+        return self
+
+    async def _play(self) -> None:
+        is_red = bool(faults_of(self._tree))
+        seconds = self.project.seconds
+        preflight = Checked(passed=not is_red, executed=True, exit_code=int(is_red), seconds=seconds)
+        await self.gate.record_preflight(await self.log.view(NAME), preflight)
+        async with asyncio.TaskGroup() as group:
+            runner = group.create_task(self._serve())
+            await asyncio.gather(*map(self._work_on, self.goals))
+            runner.cancel()
+
+    async def _serve(self) -> None:
+        while True:
+            await self.gate.serve(NAME, await self._work.get())
+
+    async def _work_on(self, goal: Goal) -> None:
+        await asyncio.sleep(goal.ends_at)
+        terms = Terms(is_gated=True)
+        for round_ in range(1, 10):
+            answer = await self._propose(goal, round_, terms)
+            if answer.kind is AnswerKind.LANDED or answer.is_head_red:
+                return
+            terms = replace(terms, may_be_slow=terms.may_be_slow or answer.is_overdue)
+            self._working.add(goal.path)
+            await asyncio.sleep(REPAIR_SHARE * self.project.seconds)
+        if not (self.project.flakiness or self._is_unknowable()):
+            self.problems.append(f"{goal.path} never lands")
+
+    def _is_unknowable(self) -> bool:
+        """Before any pass, an outage of all tests looks like a red base, which each new test makes worse."""
+        return self.project.outage is Outage.ALL_TESTS and self.state.green is None
+
+    async def _propose(self, goal: Goal, round_: int, terms: Terms) -> Answer:
+        path = goal.path
+        trait = goal.versions[min(round_, len(goal.versions)) - 1]
+        # A corrected change that still hangs is another change.
+        extra = (f"{path} {round_}",) if trait is Trait.HANGS and goal.versions[1] is trait else ()
+        edits: list[Edit] = [self._edit(name, trait.value, self.snapshot, {}) for name in (path, *extra)]
+        proposed = Proposed(snapshot=self.snapshot, edits=tuple(edits), terms=terms, result=Worked())
+        self._queued[path] = trait
+        self._answers[path] = self.loop.create_future()
+        self._working.discard(path)
+        self.log.add(self.record(proposed, path, round_))
+        self._work.put_nowait(self.state.queue[-1].proposal)
+        return await self._answers[path]
+
+    async def job(self, job_id: str) -> SimpleNamespace:
+        """See `Jobs`."""
+        working = SimpleNamespace(status=TaskStatus.DISPATCHED, task=a_task(EditWork()))
+        return SimpleNamespace(tasks=dict.fromkeys(self._working, working))
+
+    async def run(self, request: CheckRequest) -> CheckRun:
+        """See `Checker`."""
+        stacked = (item.entry.task_id for item in request.stack.items[: request.prefix])
+        tree = self._tree | {path: self._queued[path] for path in stacked}
+        run = self.project.run(tree, request, self.loop.time())
+        self.verdicts += request.is_fresh and not request.tests
+        self.requests.append(request)
+        began = self.loop.time()
+        await asyncio.sleep(max(run.seconds, 0.1))
+        waiting = (entry for entry in self.state.queue if entry.since / 1000 <= began)
+        is_holding_up = any(self._queued[entry.task_id] is Trait.SOUND for entry in waiting)
+        if run.seconds >= LIMIT_SECONDS and is_holding_up:
+            self.problems.append("a hang has held up a sound change")
+        return run
+
+    def _observe(self, record):
+        was_green = self.state.green is not None
+        verdict = self._fold(record)
+        if verdict.answer is None or verdict.is_repeat:
+            return verdict
+        payload = record.payload
+        path = record.task_id
+        if isinstance(payload, CheckFailed):
+            self._judge_rejection(path, payload)
+        else:
+            if payload.stamp.position == 1:
+                self._before_batch = (dict(self._tree), was_green)
+            self._tree[path] = self._queued[path]
+            if payload.stamp.position == payload.stamp.size:
+                self._judge_batch(*self._before_batch)
+        self._answers[path].set_result(verdict.answer)
+        return verdict
+
+    def _judge_batch(self, before: Tree, was_green: bool) -> None:
+        project = self.project
+        faults = faults_of(self._tree)
+        new = faults - faults_of(before)
+        if faults and self.state.green == self.snapshot:
+            self.problems.append(f"{sorted(faults)} are published")
+        if new and was_green:
+            self.problems.append(f"{sorted(new)} have landed after a pass")
+        if any(self._tree[path] in (Trait.UNINSTALLABLE, Trait.HANGS) for path in new):
+            self.problems.append(f"{sorted(new)} have landed, and can't be checked")
+        if project.outage or project.flakiness:  # these can make a red base look worse than it is
+            return
+        red_commands = set(map(project.command_of, faults_of(before)))
+        if any(project.has_report or project.command_of(path) not in red_commands for path in new):
+            self.problems.append(f"{sorted(new)} have broken what passed on a red base")
+
+    def _judge_rejection(self, path: str, failed: CheckFailed) -> None:
+        project = self.project
+        if failed.is_head_red:
+            self.has_ended = True
+            if project.outage_seconds < PATIENCE_SECONDS and not (faults_of(self._tree) or project.flakiness):
+                self.problems.append("the job has ended, although its head passes")
+        elif not failed.is_free:
+            self.lost_rounds.append(path)
+            is_guilty = faults_of(self._tree | {path: self._queued[path]}) - faults_of(self._tree)
+            if not (is_guilty or project.flakiness or self._is_unknowable()):
+                self.problems.append(f"{path} is blamed, and breaks nothing")
+
+
+def troubled_job(seed: int) -> GateJob:
+    """Return a small job with any mixture of troubles."""
+    random = Random(seed)
+    has_report = random.random() < 0.6
+    outage = random.choice((None, None, None, *Outage))
+    project = Project(
+        random,
+        has_report=has_report,
+        has_recheck=has_report and random.random() < 0.7,
+        has_named_commands=random.random() < 0.4,
+        seconds=random.choice((1, 3)),
+        flakiness=random.choice((0, 0, 0, 0.15)),
+        outage=outage,
+        outage_begins=random.random() * 20,
+        outage_seconds=random.choice((1, 4, 15, 60, 400)) if outage else 0,
+    )
+    failing = [f"old{number}" for number in range(random.choice((0, 0, 0, 1, 3)))]
+    base: Mapping[str, bytes] = {"base": Trait.SOUND} | dict.fromkeys(failing, Trait.BROKEN)
+    goals = [Goal(path, random.random() * 15, [Trait.SOUND]) for path in failing]
+    for number, trait in enumerate(random.choices([*_TRAITS], _TRAITS.values(), k=random.randint(1, 7))):
+        versions = [trait] * random.choice((1, 1, 2))
+        is_innocent = not faults_of({"": trait}) and trait not in (Trait.LEFT, Trait.RIGHT)
+        ends_at = random.choice((0, random.random() * 15))
+        goals.append(Goal(f"new{number}", ends_at, versions if is_innocent else [*versions, Trait.SOUND]))
+    return GateJob(project, base, goals, random.choice((1, 1, 3)))
+
+
+def large_job(seed: int, red: int, **settings: object) -> GateJob:
+    """Return thirty goals whose agents take up to five runs of the check, as in `make bench`."""
+    random = Random(seed)
+    project = Project(random, **settings)
+    broken = random.sample(range(30), red)
+    goals = [
+        Goal(
+            f"new{number}",
+            random.random() * 5 * project.seconds,
+            [Trait.BROKEN, Trait.SOUND] if number in broken else [Trait.SOUND],
+        )
+        for number in range(30)
+    ]
+    return GateJob(project, {"base": Trait.SOUND}, goals)

@@ -1,0 +1,118 @@
+"""A simulated project for the gate's policy: the truth about each tree, and what a run of its check shows.
+
+Each change adds one file, whose content is a `Trait`. A file of the base that is `BROKEN` is a failing test,
+until a change makes it `SOUND`.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+from random import Random
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
+from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
+from tests.support.worlds.gate_world import report_of
+
+LIMIT_SECONDS = 900
+SLOW_SECONDS = 200
+RECHECK_SHARE = 0.05
+Tree = Mapping[str, bytes]
+
+
+class Trait(bytes, Enum):
+    """What a file does to the check."""
+
+    SOUND = b"sound"
+    BROKEN = b"broken"
+    LEFT = b"left"
+    RIGHT = b"right"
+    """Its test fails if the tree also has a `LEFT`."""
+    NEEDS_OTHERS = b"needs others"
+    """Its test passes in the whole check, and fails in every `recheck`."""
+    BREAKS_AFTER_OTHERS = b"breaks after others"
+    """Its test fails in the whole check, and passes in every `recheck`."""
+    UNINSTALLABLE = b"uninstallable"
+    HANGS = b"hangs"
+    SLOW = b"slow"
+    SLOW_AND_SILENT = b"slow and silent"
+
+
+class Outage(Enum):
+    """What fails for a while, on every tree."""
+
+    INDEX = "prepare"
+    ONE_TEST = "one test"
+    ALL_TESTS = "all tests"
+    CRASH = "the check, without a report"
+
+
+def faults_of(tree: Tree) -> frozenset[str]:
+    """Return the files for which a tree truly fails."""
+    faulty = {Trait.BROKEN, Trait.BREAKS_AFTER_OTHERS, Trait.UNINSTALLABLE, Trait.HANGS}
+    if Trait.LEFT in tree.values():
+        faulty.add(Trait.RIGHT)
+    return frozenset(path for path, trait in tree.items() if trait in faulty)
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """The check of a project, and the troubles around it."""
+
+    random: Random
+    has_report: bool = False
+    has_recheck: bool = False
+    has_named_commands: bool = False
+    seconds: float = 10.0
+    flakiness: float = 0.0
+    outage: Outage | None = None
+    outage_begins: float = 0.0
+    outage_seconds: float = 0.0
+
+    def command_of(self, path: str) -> str:
+        return "lint" if self.has_named_commands and path.endswith(("1", "3", "5")) else "test"
+
+    def run(self, tree: Tree, request: CheckRequest, now: float) -> CheckRun:
+        """Return the outcome of a run that begins now."""
+        traits = set(tree.values())
+        outage = self.outage if 0 <= now - self.outage_begins < self.outage_seconds else None
+        if outage is Outage.INDEX or Trait.UNINSTALLABLE in traits:
+            return CheckRun.without(Prerequisite.PREPARE, "no such package", "prepare failed")
+        if not tree.keys() | {"flaky", "network"} >= set(request.tests):  # as pytest does
+            return CheckRun(CheckOutcome.FAILED, "not found")
+        seconds = self.seconds * RECHECK_SHARE if request.tests else self._duration(traits)
+        if seconds > request.seconds:
+            is_silent = Trait.HANGS in traits or Trait.SLOW_AND_SILENT in traits
+            last_output = 0 if is_silent else request.seconds
+            return CheckRun(CheckOutcome.TIMED_OUT, seconds=request.seconds, last_output_seconds=last_output)
+        tests = frozenset(request.tests or (*tree, "flaky", "network"))
+        failed = tests if outage is Outage.ALL_TESTS else self._failures(tree, request, outage) & tests
+        has_crashed = outage is Outage.CRASH
+        return CheckRun(
+            CheckOutcome.FAILED if failed or has_crashed else CheckOutcome.PASSED,
+            "output",
+            report_of(failed, tests - failed) if self.has_report and not has_crashed else None,
+            cause="it fails",
+            seconds=seconds,
+            is_fresh=request.is_fresh,
+            failed_commands=frozenset(("lint", "test") if has_crashed else map(self.command_of, failed)),
+        )
+
+    def _duration(self, traits: set[bytes]) -> float:
+        if Trait.HANGS in traits:
+            return float("inf")
+        return SLOW_SECONDS if traits & {Trait.SLOW, Trait.SLOW_AND_SILENT} else self.seconds
+
+    def _failures(self, tree: Tree, request: CheckRequest, outage: Outage | None) -> set[str]:
+        def having(trait: Trait) -> set[str]:
+            return {path for path in tree if tree[path] == trait}
+
+        failed = set(faults_of(tree))
+        if request.tests:
+            failed = (failed | having(Trait.NEEDS_OTHERS)) - having(Trait.BREAKS_AFTER_OTHERS)
+        if outage is Outage.ONE_TEST:
+            failed.add("network")
+        if self.random.random() < self.flakiness:
+            failed.add("flaky")
+        return failed

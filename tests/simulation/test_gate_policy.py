@@ -1,0 +1,26 @@
+"""The gate's rules in jobs with flaky tests, outages, tests that rely on others, hangs and red bases."""
+
+from statistics import mean
+
+import pytest
+
+from tests.simulation.gate_job import large_job, troubled_job
+from tests.support.extended import sampled
+from tests.support.seeds import seeds
+
+SEEDS = 1_000
+PARTS = 10
+
+
+@pytest.mark.parametrize("part", sampled(range(PARTS), 1))
+def test_nothing_red_lands_and_nobody_innocent_is_blamed(part: int) -> None:
+    problems = {seed: troubled_job(seed).play().problems for seed in seeds(SEEDS)[part::PARTS]}
+    assert {seed: found for seed, found in problems.items() if found} == {}
+
+
+@pytest.mark.parametrize(("red", "has_recheck", "aim"), [(0, False, 0.3), (3, True, 0.6), (3, False, 1.0)])
+def test_thirty_goals_share_their_runs(red: int, has_recheck: bool, aim: float) -> None:
+    jobs = [large_job(seed, red, has_report=has_recheck, has_recheck=has_recheck).play() for seed in range(8)]
+    assert [job.problems for job in jobs] == [[]] * len(jobs)
+    preflight = 1
+    assert mean(preflight + job.verdicts for job in jobs) <= aim * 30

@@ -28,6 +28,8 @@ CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
 """Runs the check of a job on a commit of a repository. Raises `Unavailable` if it can't run."""
 
 _SKIP = "To merge it unchecked: convoy apply --no-check"
+_NOT_STARTED = (126, 127)
+"""The exit statuses of a shell that can't execute or find a program."""
 
 
 class MergeRefused(BadInput):
@@ -76,7 +78,10 @@ class ApplyCheck:
         """
         spec = checked_spec(changes)
         own_tree = target.repo[target.head].peel(pygit2.Tree).id
-        if spec is None or tree == own_tree or tree in _passed_trees(changes, spec, target.repo):
+        if spec is None or tree == own_tree:
+            return ()
+        passed = _passed_commits(changes, spec, target.repo)
+        if any(commit.tree_id == tree for commit in passed):
             return ()
         branch = target.branch or "HEAD"
         self.on_note(f"Running the check on {branch} with {what}…")
@@ -84,9 +89,15 @@ class ApplyCheck:
         if merged.status is CheckOutcome.PASSED:
             return ("The check has passed on exactly these files",)
         self.on_note(f"It fails. Running the check on {branch} as it is…")
-        if self._run(spec, target, target.head).status is CheckOutcome.PASSED:
+        alone = self._run(spec, target, target.head)
+        if alone.status is CheckOutcome.PASSED:
             reason = f"{what} would make {branch} fail the check: {_cause_of(merged)}"
             raise MergeRefused(changes.latest.job_id, reason, _SKIP)
+        if passed and not _has_run(alone):  # this machine may lack a tool, or the network
+            self.on_note("It can't run. Running the check on the result, which has passed it…")
+            if not _has_run(known := self._run(spec, target, str(passed[-1].id))):
+                reason = f"it can't run on this machine: {_cause_of(known)}"
+                raise Unavailable("check", reason, f"Nothing was changed. Try it in `convoy shell`. {_SKIP}")
         return (f"{branch} failed the check by itself, and still does: {_cause_of(merged)}",)
 
     def _run(self, spec: JobSpec, target: MergeTarget, commit: str) -> "CommandOutcome":
@@ -120,8 +131,8 @@ def checked_spec(changes: JobChanges) -> JobSpec | None:
     )
 
 
-def _passed_trees(changes: JobChanges, spec: JobSpec, repo: pygit2.Repository) -> set[pygit2.Oid]:
-    """Return the trees that have passed this check as a job's last verdict, or from scratch in the gate."""
+def _passed_commits(changes: JobChanges, spec: JobSpec, repo: pygit2.Repository) -> list[pygit2.Commit]:
+    """Return the commits that have passed this check as a job's last verdict, or freshly in the gate."""
     commits = [
         job.published.checked_commit
         for job in changes.jobs
@@ -132,7 +143,13 @@ def _passed_trees(changes: JobChanges, spec: JobSpec, repo: pygit2.Repository) -
         change = view.published.change
         if view.gate.fresh == change and view.gate.is_green_at(change) and view.published.rewritten != change:
             commits.append(view.published.commit)
-    return {repo[commit].peel(pygit2.Tree).id for commit in commits if commit and commit in repo}
+    return [repo[commit].peel(pygit2.Commit) for commit in commits if commit and commit in repo]
+
+
+def _has_run(outcome: "CommandOutcome") -> bool:
+    """Return whether a check has started, and has ended by itself."""
+    is_cut_off = outcome.status is CheckOutcome.TIMED_OUT
+    return not (outcome.failed_prerequisite or outcome.exit_code in _NOT_STARTED or is_cut_off)
 
 
 def _cause_of(outcome: "CommandOutcome") -> str:

@@ -2,6 +2,7 @@
 
 import io
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -111,6 +112,20 @@ def test_a_check_that_cannot_run_changes_nothing_and_can_be_skipped(jobs):
     with pytest.raises(Unavailable, match="--no-check"):
         prepared(jobs, job).apply(Check(meanwhile=fail).options)
     assert prepared(jobs, job).apply(ApplyOptions(check=None)).outcome is ApplyOutcome.MERGED
+
+
+@pytest.mark.parametrize("is_machines_fault", [True, False])
+def test_a_missing_program_excuses_the_result_only_if_the_branch_has_lost_it(jobs, is_machines_fault):
+    def check(spec, root, commit_id):
+        if is_machines_fault or "mine.txt" in texts_of(root, commit_id):
+            return CommandOutcome(CheckOutcome.FAILED, cause="make: not found", exit_code=127)
+        return CommandOutcome(CheckOutcome.PASSED)
+
+    job = run(jobs, "b.txt")
+    commit(jobs.repo, {"mine.txt": b"x\n"})
+    with suppress(Unavailable):
+        prepared(jobs, job).apply(ApplyOptions(ApplyCheck(check)))
+    assert ("b.txt" in texts_of(jobs.repo, "main")) is not is_machines_fault
 
 
 @pytest.mark.parametrize("what", ["commit", "switch", "edit"])

@@ -70,6 +70,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """A campaign's count may rise for a while. False in records from before that rule."""
     guides_campaign: bool = False
     """See `Switches.guides_campaign`. False in records from before those rules."""
+    follows_ref: bool = False
+    """See `Switches.follows_ref`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

@@ -181,6 +181,8 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     """The person who has rejected a version of its change, which therefore needs a person's approval."""
     rejection: str = ""
     """The reason that the person in `rejected_by` gave."""
+    is_carrying: bool = False
+    """The agent has stopped while it adapted its earlier work to the user's branch."""
 
 
 class CarriedAnswer(_Spec, frozen=True, kw_only=True):
@@ -213,6 +215,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """Digests of the messages whose common cause those jobs have looked for."""
     example: Example | None = None
     """The groundwork or the pilot of those jobs."""
+    is_update: bool = False
+    """The job has no tasks, and only brings the result up to the tip of its ref."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -357,7 +361,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
         mode = JobMode.FILES if self.files or (self.planner and not self.plans_goals) else JobMode(0)
         for task in self.tasks:
             mode |= JobMode.FILES if task.path else JobMode.GOALS
-        return mode | JobMode.GOALS if self.plans_goals or self.until else mode
+        return mode | JobMode.GOALS if self.plans_goals or self.until or self.retry.is_update else mode
 
     @property
     def round_seconds(self) -> int:

@@ -139,6 +139,17 @@ class TakenOver(_Coded, frozen=True, tag="taken_over"):
         )
 
 
+class BranchMoved(_Coded, frozen=True, tag="branch_moved"):
+    """A kept change does not fit the new commits of the user's branch."""
+
+    commits: str
+    """Those commits, as a message to the change's author."""
+    reason: "Reason"
+
+    def __str__(self) -> str:
+        return str(self.reason)
+
+
 CodedReason = (
     FailsAtGate
     | FailsInCheckout
@@ -149,6 +160,7 @@ CodedReason = (
     | Conflicts
     | InSeveralRounds
     | TakenOver
+    | BranchMoved
 )
 Reason = CodedReason | str
 
@@ -160,6 +172,8 @@ def as_feedback(reason: Reason) -> str:
             return reason.reason
         case TakenOver():
             return str(TakenOver(reason.failed_role, as_feedback(reason.reason)))
+        case BranchMoved():
+            return f"{reason.commits}\n\nOn top of these commits: {as_feedback(reason.reason)}"
         case _:
             return str(reason)
 
@@ -179,7 +193,7 @@ def short_form(reason: Reason) -> str:
             return f"{first_names(paths, _NAMED_PATHS)} changed in the meantime"
         case InSeveralRounds():
             return f"{short_form(reason.reason)}, {reason.rounds} times"
-        case TakenOver():
+        case TakenOver() | BranchMoved():
             return short_form(reason.reason)
         case _:
             return _first_line(str(reason))

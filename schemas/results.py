@@ -3,6 +3,7 @@
 import msgspec
 
 from codeconvoy.schemas.campaign_records import LeftProblem, Share
+from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.votes import HeldProposal
 
@@ -146,6 +147,14 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job's workspace has a gate."""
     protected: tuple[str, ...] = ()
     """Globs of the files to which protected links lead. They are protected too."""
+    carried: tuple[CarriedChange, ...] = ()
+    """The kept changes that the workspace lacks, in the order in which they are to be carried."""
+    unlisted: int = 0
+    """The number of further such changes, for which the record has no room."""
+    needs_check: bool = False
+    """The workspace holds kept changes that have passed the check, but not yet with the ref's new commits."""
+    behind: str = ""
+    """A sentence for the user if the ref is behind its fetched upstream."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

@@ -6,7 +6,9 @@ one snapshot of the workspace.
 
 import msgspec
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.campaign_records import Demand, Example, Finder
+from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverride
@@ -65,6 +67,14 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     was_overtaken: bool = False
     """The last feedback finds no fault with the work: others have changed its files in the meantime."""
     example: Example | None = None
+    carried: CarriedChange | None = None
+    """The author's earlier change, which conflicts with the user's branch or fails the check on it."""
+
+
+class CarryWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CarryWork"):
+    """Merge a kept change into the newest snapshot, and propose it again."""
+
+    carried: CarriedChange
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
@@ -164,6 +174,14 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job's `protect`, whose links are followed now."""
     needs_gate: bool = False
     """The job is a campaign, so it can't join a workspace without a gate."""
+    follows_ref: bool = False
+    """Kept changes that no longer fit the ref are listed, to be carried onto its tip."""
+    is_again: bool = False
+    """The job has entered `Task.workspace` before. It leaves it only if its work no longer fits the ref."""
+    check_failure: str = ""
+    """The output with which that workspace fails the check since it has taken in the ref."""
+    is_update: bool = False
+    """The job has no goal of its own."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):
@@ -267,6 +285,7 @@ Work = (
     | TrialWork
     | ReleaseWork
     | FindWork
+    | CarryWork
 )
 
 
@@ -337,7 +356,24 @@ class Task(_Part, frozen=True, kw_only=True):
     @property
     def continues(self) -> tuple[str, ...]:
         """The tasks of earlier jobs whose work this one continues, the latest first."""
+        if isinstance(self.work, CarryWork):
+            return self.work.carried.continues
         return self.work.continues if isinstance(self.work, EditWork) else ()
+
+    @property
+    def goal_id(self) -> str:
+        """The id that the task's goal keeps through follow-ups, retries and updates: its first task's."""
+        return self.continues[-1] if self.continues else self.task_id
+
+    @property
+    def rescue_id(self) -> str:
+        """The task id under which a person lands the task's draft. That change belongs to no job."""
+        return ids.derived("rescue", self.task_id, self.round)
+
+    @property
+    def carried(self) -> CarriedChange | None:
+        """The kept change that the task carries onto the user's branch; None for any other task."""
+        return self.work.carried if isinstance(self.work, CarryWork | EditWork) else None
 
     @property
     def also(self) -> tuple[str, ...]:

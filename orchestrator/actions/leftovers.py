@@ -13,6 +13,7 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.findings import count_silenced
 from codeconvoy.schemas.job.campaign.memory import with_memory
 from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.carrying import lacking_goals, own_units
 from codeconvoy.schemas.job.earlier_votes import with_veto
 from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job.need_answers import carry_answers
@@ -46,7 +47,8 @@ class Leftovers:
                 spec.retry, job=job.job_id, rules=job.rule_texts, silenced=spec.retry.silenced + silenced
             )
             return with_free_choice(job, replace(spec, pilot=pilot, retry=with_memory(retry, job)))
-        units = sorted(job.units.values(), key=lambda unit: unit.number)
+        # The new job's import finds the kept goals that are still to be carried.
+        units = sorted(own_units(job), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
             return with_free_choice(
                 job, replace(spec, retry=replace(spec.retry, job=job.job_id, rules=job.rule_texts))
@@ -71,7 +73,7 @@ class Leftovers:
         spec = with_tasks(spec, tasks, retry)
         # Landed edits can be reviewed, checked and published only in the workspace that holds them.
         has_landed_work = not unfinished or any(task.changed for task in retried)
-        return spec if has_landed_work else with_free_choice(job, spec)
+        return spec if has_landed_work and not lacking_goals(job) else with_free_choice(job, spec)
 
     def _is_dropped(self, unit: Unit) -> bool:
         return any(self.job.tasks[task_id].is_dropped for task_id in _first_tasks(unit))

@@ -72,7 +72,7 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     source = open_source(spec.repository, spec.ref, cache)
     check_free(source, spec.branch or f"convoy/{spec.workspace}")
     selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
-    is_listed = not (spec.planner or spec.until)
+    is_listed = not (spec.planner or spec.until or spec.retry.is_update)
     tasks = _tasks(spec, selection, source.commit) if is_listed else ()
     if is_listed and (error := unplannable(tasks)) is not None:
         raise error

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.job_result import read_goal_changes, read_job_changes
 from codeconvoy.orchestrator.views.job_view import read_job_views
-from codeconvoy.orchestrator.views.lookup import latest_task
+from codeconvoy.orchestrator.views.lookup import current_job, latest_task
 from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
 from codeconvoy.schemas.answers import AnswerKind
@@ -57,7 +57,7 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         Unavailable: no git worker has answered in time.
     """
     if state is None:
-        return await _revert(fleet, job, paths)
+        return await _undo_job(fleet, job, paths)
     changes = await read_goal_changes(fleet, job, state)
     short = goal_id(state.task)[:SHORT_ID]
     last_job, last = latest_task(await fleet.jobs().jobs(), state.task.task_id)
@@ -78,6 +78,22 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         raise BadInput("TASK", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
     await _drop(fleet, last_job, unfinished)
     return undone
+
+
+async def _undo_job(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
+    """Take back a job's own changes where they are now. The goals that it has only carried stay."""
+    jobs = await fleet.jobs().jobs()
+    holder = current_job(job, jobs)
+    if not (job.ended and holder.spec and holder.following.wave):
+        return await _revert(fleet, job, paths)
+    tasks = (state.task for other in jobs for state in other.tasks.values())
+    own = [task for task in tasks if (task.carried.job_id if task.carried else task.job_id) == job.job_id]
+    names = {name for task in own for name in (task.task_id, task.rescue_id)}
+    changes = await fleet.workspaces().changes(holder.spec.workspace)
+    if not (landed := [change.task_id for change in changes if change.task_id in names]):
+        reason = f"{job.job_id[:SHORT_ID]} has only carried the goals of other jobs"
+        raise BadInput("job", reason, "Undo one of those: convoy undo GOAL")
+    return await _revert(fleet, holder, paths, tuple(dict.fromkeys(landed)))
 
 
 async def _drop(fleet: Fleet, job: JobState, states: Sequence[TaskState]) -> None:

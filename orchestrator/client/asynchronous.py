@@ -154,6 +154,14 @@ class AsyncClient:
         """
         return await self._steer(lambda steering: steering.retry(task_or_job, budget, rules))
 
+    async def update(self, job: str | None = None, *, budget: float | None = None) -> str:
+        """Bring a result up to the tip of its branch, and return the id of the job to wait for.
+
+        Without `job`, it is the result of the branch that is checked out. Agents run only for goals that
+        conflict or fail the check, and may spend `budget` dollars, or else as much as the result's job.
+        """
+        return await self._steer(lambda steering: steering.update(job, self._directory, budget))
+
     async def _steer(self, steer: Steer) -> str:
         return (await self._control.steer(steer)).job_id
 

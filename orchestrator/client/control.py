@@ -6,8 +6,8 @@ watches it.
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
@@ -16,6 +16,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
+from codeconvoy.orchestrator.actions.update import read_earlier_authors
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
@@ -35,6 +36,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     reserve_stored,
 )
 from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
 
@@ -131,16 +133,31 @@ class JobControl:
         spec = preview.spec if preview else spec
 
         async def begin(fleet: Fleet) -> str:
-            if preview is None:
-                return job_id
-            return await submit_job(
-                fleet, preview, self.on_note, is_starting=kind is not FleetKind.STANDING, key=key
-            )
+            begun = job_id
+            if preview is not None:
+                is_starting = kind is not FleetKind.STANDING
+                begun = await submit_job(fleet, preview, self.on_note, is_starting=is_starting, key=key)
+            if kind is not FleetKind.STANDING:
+                authors = await read_earlier_authors(fleet, begun)
+                await asyncio.to_thread(self._provide, stack, sorted(authors - set(roles)))
+            return begun
 
-        with fleet_for_job(
-            self.settings, roles_asked(spec), spec.parallel, self.on_note, lingers=self.lingers
-        ) as kind:
+        roles = roles_asked(spec)
+        with ExitStack() as stack:
+            kind = stack.enter_context(
+                fleet_for_job(self.settings, roles, spec.parallel, self.on_note, lingers=self.lingers)
+            )
             yield AttendedJob(kind, preview, begin)
+
+    def _provide(self, stack: ExitStack, roles: Sequence[str]) -> None:
+        """Add the workers of a result's authors, which get their goals back if those no longer fit."""
+        for role in roles:
+            try:
+                stack.enter_context(
+                    fleet_for_job(self.settings, [role], 0, self.on_note, lingers=self.lingers)
+                )
+            except (BadInput, Unavailable) as error:
+                self.on_note(f"Note: role {role} can't run, so a conflict of its goals has to wait: {error}")
 
     @contextmanager
     def steer_attended(self, steer: Steer) -> Iterator[tuple[Continuation, bool]]:

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.actions.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.tell import add_rule, add_rules, tell
 from codeconvoy.orchestrator.actions.undo import Undone, undo
+from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -22,9 +23,11 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
+from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.lookup import (
     UNFINISHED,
     default_recipient,
+    find_job,
     find_job_or_task,
     latest_retry,
     latest_task,
@@ -55,7 +58,7 @@ SETTLE_SECONDS = 10.0
 class Steering:
     """`wanted` is the id of a job or a task, or its first characters. None stands for the latest job.
 
-    Call `retry` and `tell` through `JobControl`, which gives their continuation a job and workers.
+    Call `retry`, `tell` and `update` through `JobControl`, which gives their continuation a job and workers.
     """
 
     fleet: Fleet
@@ -85,6 +88,16 @@ class Steering:
         await self._note_edits_left(latest)
         continuation = await self._after_end(partial(retry, self.fleet, job.job_id, budget))
         return await add_rules(self.fleet, continuation, rules)
+
+    async def update(self, wanted: str | None, here: Path, budget: float | None = None) -> Continuation:
+        """Bring a result up to the tip of its branch; by default, that of the branch checked out `here`."""
+        if wanted is not None:
+            job, _ = await find_job_or_task(self.fleet.jobs(), wanted)
+        elif (inbox := await read_inbox(self.fleet, here)) is not None:
+            job = inbox.result_job
+        else:
+            job = await find_job(self.fleet.jobs(), None)
+        return await self._after_end(partial(update, self.fleet, job, budget))
 
     async def open(self, wanted: str | None, here: Path) -> "Opened":
         """Make a worktree with a job's result, or stop a task and make one with its draft.

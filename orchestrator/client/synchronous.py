@@ -72,6 +72,7 @@ class Client:
     cancel = _blocking(AsyncClient.cancel)
     open = _blocking(AsyncClient.open)
     retry = _blocking(AsyncClient.retry)
+    update = _blocking(AsyncClient.update)
 
     def events(self, job: str) -> Iterator[JobEvent]:
         """Yield the present state of each goal, and then the changes up to the job's end."""

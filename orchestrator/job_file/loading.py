@@ -178,7 +178,8 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
             text()
         except BadInput as error:
             yield error
-    if not spec.goal.strip() and not (spec.tasks and all(task.goal.strip() for task in spec.tasks)):
+    has_goals = spec.goal.strip() or (spec.tasks and all(task.goal.strip() for task in spec.tasks))
+    if not (has_goals or spec.retry.is_update):
         yield BadInput("goal", "it is empty", "Write what the agents should do")
     yield from campaign_problems(spec, roles)
     yield from _work(spec)
@@ -228,8 +229,11 @@ def _check_prepare_inputs(spec: JobSpec) -> None:
 
 
 def _work(spec: JobSpec) -> Iterator[BadInput]:
-    if not (spec.files or spec.tasks or spec.planner or spec.until):
+    has_work = spec.files or spec.tasks or spec.planner or spec.until
+    if not (has_work or spec.retry.is_update):
         yield BadInput("files", "nothing to work on", "Set one of files, tasks, planner or until")
+    if has_work and spec.retry.is_update:
+        yield BadInput("retry.is_update", "an update has no work of its own", "Leave it out")
     if spec.planner and spec.tasks:
         yield BadInput("planner", "tasks are set, too", "Leave out planner, or tasks")
     if len(spec.tasks) > MAX_TASKS_PER_JOB:

@@ -61,6 +61,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         may_check_fresh=True,
         paces_goals=True,
         guides_campaign=True,
+        follows_ref=True,
     )
     return _fact(job_id, submitted, now)
 

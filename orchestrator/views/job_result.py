@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.drafts import DraftDiff
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.left_work import has_work_left
-from codeconvoy.orchestrator.views.lookup import latest_retry, latest_tasks, related_jobs
+from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, latest_tasks, related_jobs
 from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
@@ -137,11 +137,13 @@ class _FileSides(NamedTuple):
 async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
     """Return the changes of a job. If it has none, and was retried in another workspace, those of the retry.
 
+    If its work was carried onto the user's branch, they are the changes of the job that has done so.
+
     Raises:
         Unavailable: the projection is too far behind.
     """
     jobs = await fleet.jobs().jobs()
-    changes = await _read_changes(fleet, job, jobs)
+    changes = await _read_changes(fleet, current_job(job, jobs), jobs)
     retry = latest_retry(changes.latest, jobs)
     return changes if changes.own or retry is changes.latest else await _read_changes(fleet, retry, jobs)
 
@@ -169,7 +171,8 @@ async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> Jo
         changes = await _read_changes(fleet, member, jobs)
         return replace(changes, goal=[other for relative in changes.jobs for other in goal_in(relative)])
 
-    changes, (last, _) = await read(job), latest_tasks([*jobs, job])[state.task.task_id]
+    changes = await read(current_job(job, jobs, state.task.goal_id))
+    last, _ = latest_tasks([*jobs, job])[state.task.task_id]
     return changes if changes.own or last.job_id == job.job_id else await read(last)
 
 

@@ -50,13 +50,17 @@ async def find_task(
 ) -> tuple[JobState, TaskState]:
     """Return the task whose id begins with `prefix`, and its job.
 
+    The short id of a goal means the task that works on it now, and a whole id exactly that task.
     Without a prefix, it is the only task that fits `default` in the latest of `default_jobs` that has any.
 
     Raises:
         BadInput: there is none, or there are several.
     """
     if prefix is not None:
-        return task_in(await projection.jobs(), prefix)
+        known = await projection.jobs()
+        job, state = task_in(known, prefix)
+        is_goal_id = prefix != state.task.task_id and not state.task.continues
+        return latest_tasks(known)[state.task.task_id] if is_goal_id else (job, state)
     jobs = await default_jobs(projection)
     latest = latest_tasks(jobs)
     for job in jobs:
@@ -119,13 +123,43 @@ def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]
 
 
 def latest_tasks(jobs: Sequence[JobState]) -> Mapping[str, tuple[JobState, TaskState]]:
-    """Map each task's id to the last task that continues it, or else to itself, with its job."""
-    return {
-        task_id: (job, state)
-        for job in sorted(jobs, key=lambda job: job.submitted_at)
-        for state in job.tasks.values()
-        for task_id in task_ids(state.task)
-    }
+    """Map each task's id to the task that holds its conversation now, with its job."""
+    latest: dict[str, tuple[JobState, TaskState]] = {}
+    carriers: dict[str, str] = {}
+    for job in sorted(jobs, key=lambda job: job.submitted_at):
+        for state in job.tasks.values():
+            task = state.task
+            before = latest.get(task.goal_id)
+            if task.carried is None or before is None or _takes_over(state, before[1]):
+                latest |= dict.fromkeys(task_ids(task), (job, state))
+                continue
+            carriers[task.task_id] = task.goal_id
+            if before[1].task.carried and state.status is TaskStatus.DONE:  # an earlier attempt is obsolete
+                latest[task.goal_id] = _last_author(jobs, task.continues) or before
+    return latest | {task_id: latest[goal_id] for task_id, goal_id in carriers.items()}
+
+
+def _takes_over(carrying: TaskState, before: TaskState) -> bool:
+    """Return whether a task that carries a goal has its conversation. It never hides a stopped follow-up."""
+    if not kind_of(carrying.task.work).takes_messages:
+        return False
+    return carrying.status.is_open or before.status is TaskStatus.DONE or before.task.carried is not None
+
+
+def _last_author(jobs: Sequence[JobState], continued: Sequence[str]) -> tuple[JobState, TaskState] | None:
+    states = ((job, job.tasks[task_id]) for task_id in continued for job in jobs if task_id in job.tasks)
+    return next((found for found in states if kind_of(found[1].task.work).takes_messages), None)
+
+
+def current_job(job: JobState, jobs: Sequence[JobState], goal_id: str = "") -> JobState:
+    """Return the last job that has carried the work of a job, or of one of its goals; else the job itself."""
+    goals = {goal_id} if goal_id else {state.task.goal_id for state in job.tasks.values() if state.unit}
+    later = (other for other in jobs if other.following.wave and _age(other) > _age(job))
+    for other in sorted(later, key=_age, reverse=True):
+        carrying = (state for state in other.tasks.values() if state.task.carried)
+        if any(state.task.goal_id in goals and state.status is TaskStatus.DONE for state in carrying):
+            return other
+    return job
 
 
 def latest_task(jobs: Sequence[JobState], task_id: str) -> tuple[JobState, TaskState]:
@@ -176,6 +210,7 @@ def job_families(jobs: Sequence[JobState]) -> list[list[JobState]]:
         earlier = {
             retry.job,
             *(owners.get(task_id, "") for task in retry.tasks for task_id in task.continues),
+            *(owners.get(task_id, "") for task_id in _carried_goals(member)),
         }
         for other in earlier & links.keys():
             links[job_id].add(other)
@@ -191,6 +226,11 @@ def job_families(jobs: Sequence[JobState]) -> list[list[JobState]]:
             left -= member_ids
             families.append(sorted((by_id[job_id] for job_id in member_ids), key=_age))
     return families
+
+
+def _carried_goals(job: JobState) -> set[str]:
+    states = job.tasks.values() if job.following.wave else ()
+    return {state.task.goal_id for state in states if state.task.carried}
 
 
 def _age(job: JobState) -> tuple[int, str]:

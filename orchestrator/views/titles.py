@@ -45,7 +45,7 @@ def reason_of(job: JobState) -> str:
 
 def goal_id(task: Task) -> str:
     """Return the id that a task's goal keeps through retries, follow-ups and updates: its first task's."""
-    return task.continues[-1] if task.continues else task.task_id
+    return task.goal_id
 
 
 def label_of(state: TaskState) -> str:

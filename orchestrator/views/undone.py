@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.tasks import Task
@@ -37,7 +36,7 @@ def shown_status(job: JobState, undone: UndoneFiles | None) -> str:
 
 def rescue_id(task: Task) -> str:
     """Return the task id under which a person lands a task's draft. That change belongs to no job."""
-    return ids.derived("rescue", task.task_id, task.round)
+    return task.rescue_id
 
 
 def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None:

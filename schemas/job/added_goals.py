@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.beginning import unplannable
+from codeconvoy.schemas.job.carrying import own_units
 from codeconvoy.schemas.job.stages import start_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Step
@@ -36,5 +37,5 @@ def add_goal(step: Step, goal: str) -> None:
         step.change(planned=replace(step.job.planned, tasks=tasks))
     else:
         step.change(spec=replace(step.spec, tasks=tasks))
-    if step.units:
+    if own_units(step):
         start_goal(step, added, len(tasks))

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job.needs import order_tasks
 from codeconvoy.schemas.job.parts import GateUse, Switches
 from codeconvoy.schemas.job.preflight import start_preflight
 from codeconvoy.schemas.job.stages import start_units
-from codeconvoy.schemas.job.state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.submission_replies import refuse
 from codeconvoy.schemas.job.task_graph import order_problems
@@ -43,6 +43,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             has_fresh_check=fact.may_check_fresh and fact.spec.fresh_check,
             paces_goals=fact.paces_goals and spec.budget.usd > 0,
             guides_campaign=fact.guides_campaign and bool(spec.until or spec.retry.finder),
+            follows_ref=fact.follows_ref and not spec.plan_only,
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )
@@ -76,9 +77,28 @@ def field_of(spec: JobSpec, field: str) -> str:
 def _import(
     step: Step, files: tuple[str, ...], paths: tuple[str, ...], *, chooses_workspace: bool = False
 ) -> None:
+    ordinal = int(step.job.imported is not None)
+    work = _import_work(step, files, paths, chooses_workspace=chooses_workspace)
+    step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)
+
+
+def import_again(step: Step, check_failure: str = "") -> None:
+    """Read the ref once more. `check_failure` is the output of a check that its commits have broken."""
+    following = step.job.following
+    is_chosen = step.job.imported is not None and step.job.imported.choice is not None
+    work = _import_work(step, (), (), chooses_workspace=is_chosen)
+    work = msgspec.structs.replace(work, is_again=True, check_failure=check_failure, test_directory="")
+    following = following.updated(imports=following.imports + 1, seen_changes=step.tally.changes)
+    step.change(following=following)
+    step.send_to_service(ids.task_id(step.job.job_id, "follow", GIT_ROLE, "", following.imports), work)
+
+
+def _import_work(
+    step: Step, files: tuple[str, ...], paths: tuple[str, ...], *, chooses_workspace: bool
+) -> ImportWork:
     spec = step.spec
     tests = bool(spec.pipeline.test) or any(task.kind is TaskKind.TEST for task in spec.tasks)
-    work = ImportWork(
+    return ImportWork(
         repository=spec.repository,
         ref=spec.ref,
         branch=spec.branch,
@@ -93,17 +113,23 @@ def _import(
         gate=gate_settings(step),
         needs_gate=bool(spec.until),
         pull_request=None if spec.plan_only else spec.pull_request,
+        follows_ref=step.job.switches.follows_ref,
+        is_update=spec.retry.is_update,
     )
-    ordinal = int(step.job.imported is not None)
-    step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)
 
 
-def on_imported(step: Step, result: Imported) -> None:
-    if (choice := result.choice) is not None:
-        # The import was answered in the workspace that the job leaves: its change numbers don't count.
-        spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
-        step.change(spec=spec, since=choice.change, change=choice.change)
-    if (before := step.job.imported) is not None:
+def on_imported(step: Step, state: TaskState, result: Imported) -> None:
+    if isinstance(state.task.work, ImportWork) and state.task.work.is_again:
+        _on_imported_again(step, result)
+        return
+    step.change(since=step.job.since or state.change)
+    _enter_chosen(step, result)
+    if (before := step.job.imported) is None:
+        _note_work_to_follow(step, result)
+        delays_start = bool(result.carried) or result.needs_check
+        step.change(following=step.job.following.updated(delays_start=delays_start))
+        result = msgspec.structs.replace(result, carried=())
+    else:
         result = msgspec.structs.replace(
             before,
             files=before.files + result.files,
@@ -113,7 +139,33 @@ def on_imported(step: Step, result: Imported) -> None:
     step.change(imported=result)
     if step.spec.retry.since >= 0:
         step.change(since=step.spec.retry.since)
-    _plan_or_begin(step)
+    plan_or_begin(step)
+
+
+def _on_imported_again(step: Step, result: Imported) -> None:
+    before = step.job.imported
+    assert before is not None, "the repository has been read"
+    _enter_chosen(step, result)
+    _note_work_to_follow(step, result)
+    imported = msgspec.structs.replace(before, commit=result.commit, has_gate=result.has_gate)
+    if result.choice is not None:
+        imported = msgspec.structs.replace(imported, choice=result.choice, start=result.start)
+        step.change(published=None)
+    step.change(imported=imported)
+
+
+def _enter_chosen(step: Step, result: Imported) -> None:
+    if (choice := result.choice) is not None:
+        # The import was answered in the workspace that the job leaves: its change numbers don't count.
+        spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
+        step.change(spec=spec, since=choice.change, change=choice.change)
+
+
+def _note_work_to_follow(step: Step, result: Imported) -> None:
+    following = step.job.following.updated(
+        pending=result.carried, unlisted=result.unlisted, needs_check=result.needs_check
+    )
+    step.change(following=following)
 
 
 def on_preflight(step: Step, result: Checked) -> None:
@@ -122,13 +174,13 @@ def on_preflight(step: Step, result: Checked) -> None:
         step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
     elif result.checks_nothing and step.spec.human.confirms_unchecked:
         step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")
-    _plan_or_begin(step)
+    plan_or_begin(step)
 
 
-def _plan_or_begin(step: Step) -> None:
+def plan_or_begin(step: Step) -> None:
     result = step.job.imported
     assert result is not None, "the repository has been read"
-    if step.job.ends_as is not None:
+    if step.job.ends_as is not None or step.job.following.delays_start or step.spec.retry.is_update:
         return
     if step.spec.until:
         if not start_preflight(step):

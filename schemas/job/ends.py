@@ -22,6 +22,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
 from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.carrying import carried_tasks, describe_lacking, own_units
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.parts import NEVER
 from codeconvoy.schemas.job.publication import publication_failure, start_check, start_publication
@@ -80,7 +81,9 @@ def _void(step: Step, reason: str, states: Sequence[TaskState]) -> None:
 def ask_to_close(step: Step) -> None:
     """Ask `proposals` to close the job, unless a file has changed since its review or tests."""
     job = step.job
-    units = () if job.ends_as is not None else step.units.values()
+    # The versions that were judged in another workspace have no number in this one.
+    has_moved = bool(job.following.imports and job.following.wave)
+    units = () if job.ends_as is not None or has_moved else step.units.values()
     judged = tuple(judgement for unit in units for judgement in judgements(unit))
     close = Close(number=job.closing.attempts, judged=judged, tasks=tuple(step.tasks.frozen()))
     step.change(closing=job.closing.updated(deadline=step.no_deadline_yet))
@@ -109,7 +112,9 @@ def on_close_answered(step: Step, fact: CloseAnswered) -> None:
 def _outcome(step: Step) -> tuple[JobStatus, str]:
     if step.spec.until:
         return expected_outcome(step)
-    units = list(step.units.values())
+    if step.spec.retry.is_update:
+        return _outcome_of_update(step)
+    units = own_units(step)
     failed = [unit for unit in units if unit.stage is Stage.FAILED]
     done = len(units) - len(failed)
     parts = [count_of_done(units)]
@@ -138,6 +143,14 @@ def count_of_done(units: Sequence[Unit]) -> str:
     return f"{len(done)} of {len(units)} {what} done"
 
 
+def _outcome_of_update(step: Step) -> tuple[JobStatus, str]:
+    carried = [state for state in carried_tasks(step) if state.status is TaskStatus.DONE]
+    if not carried and not describe_lacking(step):
+        return JobStatus.SUCCEEDED, f"up to date with {step.spec.ref}"
+    goals = "1 goal" if len(carried) == 1 else f"{len(carried)} goals"
+    return JobStatus.SUCCEEDED, f"{goals} carried onto {step.spec.ref}"
+
+
 def _was_skipped(step: Step, unit: Unit) -> bool:
     return {step.tasks[task_id].status for task_id in unit.tasks} == {TaskStatus.SKIPPED}
 
@@ -163,6 +176,9 @@ def _finish(step: Step) -> None:
     if failure := publication_failure(step):
         status, reason = JobStatus.FAILED, f"{reason}; {failure}".removeprefix("; ")[: 2 * MAX_END_CHARS]
     status, reason = campaign_outcome(step, status, reason)
+    if job.switches.follows_ref and (lacking := describe_lacking(step)):
+        status = JobStatus.PARTIAL if status is JobStatus.SUCCEEDED else status
+        reason = f"{reason}; {lacking}"
     finished = JobFinished(
         status=status,
         reason=reason,

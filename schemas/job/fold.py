@@ -20,6 +20,7 @@ from codeconvoy.schemas.job.beginning import on_submitted
 from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.ends import end_if_over, give_up, on_close_answered
+from codeconvoy.schemas.job.following import follow_ref
 from codeconvoy.schemas.job.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import count_goal_cost, limit_agents
@@ -65,6 +66,7 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     follow_needs,  # the tasks that it starts are work to do, so a question may stay open
     give_up_questions,  # only now is it known whether the job has anything else to do
     follow_needs,  # again, to skip the dependants of the tasks whose questions were given up
+    follow_ref,  # after all passes that end units, since it waits until none is open
     run_campaign,  # after all passes that end units, since it replaces them
     limit_agents,  # after all passes that dispatch to agents, since it holds their dispatches back
     publish_landed,  # after all passes that end units: if none is open, the job's end publishes

@@ -46,6 +46,7 @@ def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> J
             index=index,
             continues=(task.task_id, *work.continues),
             messages=work.messages,
+            is_carrying=work.carried is not None and state.status is not TaskStatus.DONE,
             feedback="".join(work.feedback[-1:])[:MAX_REASON_CHARS] * has_fault,
         )
         continued.append(with_veto(job, state, retried))

@@ -118,6 +118,8 @@ def publish_landed(step: Step) -> None:
     goes_on = step.open_units or job.campaign.finding or job.campaign.pilot is Pilot.RUNNING
     if not job.gate.is_publish_due or job.ends_as is not None or not goes_on:
         return
+    if job.following.pending or any(step.tasks[task_id].status.is_open for task_id in job.following.wave):
+        return  # the branch would lack some of the kept goals
     if job.gate.publishing and step.tasks[job.gate.publishing].status.is_open:
         return
     task_id = ids.task_id(job.job_id, "interim", GIT_ROLE, "", len(step.tasks))

@@ -9,6 +9,7 @@ from typing import Any, Self
 import msgspec
 
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
@@ -45,6 +46,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """A campaign's progress is judged by its `Trend`, and not by the count before."""
     guides_campaign: bool = False
     """A campaign's agents see its pilot and can't accept problems, and one that gives up is replaced."""
+    follows_ref: bool = False
+    """Kept changes are carried onto the tip of the ref, before the job's own work and after it."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):
@@ -90,6 +93,25 @@ class GateUse(Part, frozen=True, kw_only=True):
     """The id of the latest task that publishes while the job runs."""
     is_publish_due: bool = False
     """A change has landed through the gate since that task was dispatched."""
+
+
+class Following(Part, frozen=True, kw_only=True):
+    """A job's way to the tip of its ref. The rules are in `following` and `carrying`."""
+
+    pending: tuple[CarriedChange, ...] = ()
+    """The changes to carry that have no task yet."""
+    unlisted: int = 0
+    """The number of further changes, which the import had no room for."""
+    wave: tuple[str, ...] = ()
+    """The ids of the latest tasks that carry changes, in order."""
+    needs_check: bool = False
+    """The kept changes are still to be checked with the ref's new commits."""
+    delays_start: bool = False
+    """The job's own work starts after all this."""
+    imports: int = 0
+    """The number of times that the ref was read again."""
+    seen_changes: int = 0
+    """The number of the job's changes when that was last done."""
 
 
 class InboxState(Part, frozen=True, kw_only=True):

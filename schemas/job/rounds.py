@@ -5,14 +5,21 @@ import msgspec
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
-from codeconvoy.schemas.job.beginning import field_of, on_imported, on_planned, on_preflight
+from codeconvoy.schemas.job.beginning import (
+    field_of,
+    on_imported,
+    on_planned,
+    on_preflight,
+)
 from codeconvoy.schemas.job.campaign.task_goal import why_unchanged
 from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
+from codeconvoy.schemas.job.carrying import hand_to_author, needs_author
 from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.deadlines import current
 from codeconvoy.schemas.job.earlier_votes import after_round
 from codeconvoy.schemas.job.ends import end_by_budget, give_up
 from codeconvoy.schemas.job.escalation import can_escalate, escalate
+from codeconvoy.schemas.job.following import merge_check_id, on_merge_checked
 from codeconvoy.schemas.job.gate import check_feedback, conflict_advice
 from codeconvoy.schemas.job.parallel import is_paused, queue_paused
 from codeconvoy.schemas.job.preflight import is_preflight
@@ -86,6 +93,8 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     elif has_landed:
         note_missed_rules(step, state)
         _on_landed(step, state, fact)
+    elif needs_author(step, state, answer):
+        hand_to_author(step, state, answer)
     elif answer.check_output or answer.weakened:
         (_on_weakened if answer.weakened else _on_check_failed)(step, state, answer)
     elif answer.kind is AnswerKind.HELD:
@@ -189,14 +198,15 @@ def _on_result(step: Step, state: TaskState, result: Result | None, answer: Answ
 def _go_on(step: Step, state: TaskState, result: Result) -> None:
     match result:
         case Imported():
-            step.change(since=step.job.since or state.change)
-            on_imported(step, result)
+            on_imported(step, state, result)
         case Planned():
             on_planned(step, result)
         case Found():
             on_found(step, state, result)
         case Checked() if is_preflight(state.task.work):
             on_preflight(step, result)
+        case Checked() if state.task.task_id == merge_check_id(step):
+            on_merge_checked(step, result)
         case Checked(executed=False, detail=detail):
             step.ends(JobStatus.FAILED, f"the check was not run: {detail}")
         case Checked(passed=False, exit_code=exit_code, reason=cause) if cause:

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.carrying import after_carrying
 from codeconvoy.schemas.job.review import continue_review, start_review
 from codeconvoy.schemas.job.review_landed import ReviewedFile, failures_of
 from codeconvoy.schemas.job.state import Stage, Unit
@@ -35,7 +36,7 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
     edits: dict[str, list[tuple[TaskSpec, RetriedTask]]] = {}
     for number, spec in enumerate(specs, 1):
         if spec.kind is TaskKind.EDIT:
-            earlier = retried.get(number - 1, _NEW)
+            earlier = after_carrying(step, retried.get(number - 1, _NEW))
             edits.setdefault(edit_unit_id(spec, number), []).append((spec, earlier))
     for unit_id, of_unit in edits.items():
         _start_edits(step, unit_id, of_unit, files)

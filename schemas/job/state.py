@@ -439,6 +439,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     submissions: parts.SubmissionState = parts.SubmissionState()
     slots: parts.AgentSlots = parts.AgentSlots()
     gate: parts.GateUse = parts.GateUse()
+    following: parts.Following = parts.Following()
     inbox: parts.InboxState = parts.InboxState()
     pauses: parts.PauseState = parts.PauseState()
     closing: parts.Closing = parts.Closing()

@@ -337,6 +337,9 @@ class Step:
             work = msgspec.structs.replace(work, feedback=feedback)
             if isinstance(work, EditWork):
                 work = msgspec.structs.replace(work, was_overtaken=isinstance(why, Conflicts | StaleReads))
+        if self.job.switches.follows_ref and task.workspace != self.spec.workspace:  # the job has moved
+            task = msgspec.structs.replace(task, workspace=self.spec.workspace)
+            state = msgspec.structs.replace(state, former=None)
         task = msgspec.structs.replace(task, after=self.job.change, former=state.former, work=work)
         return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None, acceptance=None))
 

@@ -106,6 +106,7 @@ _KINDS: Mapping[type[tasks.Work], WorkRules] = {
     ),
     tasks.FindWork: WorkRules("find", results.Found, RUNNER_ROLE, runs_commands=True, is_essential=True),
     tasks.ImportWork: WorkRules("import", results.Imported, GIT_ROLE, is_essential=True),
+    tasks.CarryWork: WorkRules("carry", results.Worked, GIT_ROLE),
     tasks.RevertWork: WorkRules("revert", results.Worked, GIT_ROLE, extra_rounds=3),
     tasks.PublishWork: WorkRules(
         "publish",
@@ -127,6 +128,8 @@ def kind_of(work: tasks.Work) -> WorkRules:
             return replace(kind, label="preflight", follows_close=False)
         case tasks.FindWork(published=change) if change != results.UNKNOWN_SNAPSHOT:
             return replace(kind, follows_close=True, survives_cancel=True)
+        case tasks.ImportWork(is_again=True):  # if it fails, the result is only behind its ref
+            return replace(kind, is_essential=False)
         case tasks.ReviewWork(ballots=ballots) if ballots:
             return replace(kind, label="arbitration")
         case tasks.PublishWork(is_interim=True):  # the job publishes again at its end

@@ -646,6 +646,7 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         directory=opened.directory,
         follows=opened.follows,
         gate=opened.gate,
+        carried_by=opened.carried_by,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     return after, Verdict(None if base.missing else _answer(after, AnswerKind.LANDED, ""))

@@ -86,6 +86,8 @@ class Base(_State, frozen=True, kw_only=True):
     """The workspace that this one replaces, for jobs that name none."""
     gate: GateSettings | None = None
     """The settings of the workspace's gate; None: it has no gate."""
+    carried_by: str = ""
+    """The job that has opened the workspace to carry the kept changes of `follows` into it."""
 
 
 class QueueEntry(_State, frozen=True, kw_only=True):

@@ -75,7 +75,10 @@ def test_a_week(kafka, redis_url, prefix, tmp_path):
         git(repo, "rebase", "main", "feature")
 
         saturday = job(
-            "saturday", "feature no longer contains commit", options=("--check", "test -e friday.md")
+            "saturday",
+            "feature no longer contains commit",
+            "thursday",
+            options=("--check", "test -e friday.md"),
         )
         tip = git(repo, "rev-parse", saturday)
         git(repo, "branch", "-D", saturday)

@@ -17,7 +17,14 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 _PATHS_SHOWN = 3
 
 
-def why_over(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
+def why_over(
+    repo: pygit2.Repository,
+    base: Base,
+    lineage: Lineage,
+    tip: str | None,
+    ref: str,
+    may_conflict: bool = False,
+) -> str:
     """Return why a workspace has no pending work that the ref merges into.
 
     Args:
@@ -26,12 +33,24 @@ def why_over(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | N
         lineage: its changes.
         tip: the commit of its result branch; None: there is no such branch.
         ref: the commit that its ref names now.
+        may_conflict: a conflict with the ref is resolved within the workspace.
     """
-    if reason := _why_not_pending(repo, base, lineage, tip, ref):
-        return reason
+    reason = _why_not_pending(repo, base, lineage, tip, ref)
+    return reason or why_outdated(repo, base, lineage, tip, ref, may_conflict)
+
+
+def why_outdated(
+    repo: pygit2.Repository,
+    base: Base,
+    lineage: Lineage,
+    tip: str | None,
+    ref: str,
+    may_conflict: bool = False,
+) -> str:
+    """Return why the ref can't be merged into a workspace. The arguments are those of `why_over`."""
     if dropped := _dropped_commit(repo, base, lineage, tip, ref):
         return f"{base.ref} no longer contains commit {dropped[:12]}, which {base.branch} builds on"
-    if tip is not None and (paths := conflicting_paths(repo, tip, ref)):
+    if tip is not None and not may_conflict and (paths := conflicting_paths(repo, tip, ref)):
         named = first_names([*map(ascii, paths)], _PATHS_SHOWN)
         return f"{base.ref} conflicts with {base.branch} in {named}"
     return ""

@@ -136,7 +136,7 @@ class Handlers:
     def _git_tasks(self, describe: Describe) -> Executor:
         fleet, settings = self._fleet, self._fleet.settings
         access = WorkspaceAccess(
-            self.workspaces, self.writer, settings.cache, fleet.tracing, settings.identity
+            self.workspaces, self.writer, settings.cache, fleet.tracing, settings.identity, fleet.jobs()
         )
         return GitTasks(access, fleet.jobs(), os.environ, describe)
 

@@ -86,6 +86,7 @@ COMMANDS: Mapping[str, Command | Group] = {
     "mcp": Command("mcp", "mcp", HelpSection.START),
     "plan": Command("plan", "plan", HelpSection.START),
     "retry": Command("retry", "retry_job", HelpSection.JOBS),
+    "update": Command("update", "update_result", HelpSection.JOBS),
     "tasks": Command("tasks", "tasks", HelpSection.JOBS),
     "task": Group(
         "tasks",

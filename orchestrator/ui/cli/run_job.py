@@ -41,6 +41,8 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
             if preamble.is_brief:
                 imported = await fleet.jobs().imported(begun) if workspace else None
                 _show_briefly(preamble, job.preview, begun, imported.start if imported else "")
+                if imported and imported.behind:
+                    preamble.note(imported.behind)
             else:
                 _show_submitted(stderr(), job.preview, begun, workspace)
         preamble.erase()
@@ -130,6 +132,8 @@ def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspa
         if job_preview.tasks
         else f"planned by {job_preview.spec.planner}"
     )
+    if job_preview.spec.retry.is_update:
+        planned = "an update"
     if job_preview.spec.until:
         planned = plain(f"until `{job_preview.spec.until}` lists nothing")
     files = f"{counted(len(job_preview.files), 'file')}, " if job_preview.files else ""

@@ -139,9 +139,9 @@ class MemoryFleet:
         return StoredJobs(StoredFields(self.store(JOBS)), self.topics.partitions)
 
     @asynccontextmanager
-    async def running(self, without: str = "") -> AsyncIterator["MemoryFleet"]:
+    async def running(self, without: str = "", services: Sequence[str] = ()) -> AsyncIterator["MemoryFleet"]:
         """The fleet at work; at the end every engine has read what there is, and has stopped."""
-        roles = (*self.agents, GIT_ROLE, MERGE_ROLE)
+        roles = (*self.agents, GIT_ROLE, MERGE_ROLE, *services)
         settings = {one.name: one.config for one in self.topics.settings((*roles, "runner"))}
         await self.bus.create_topics(settings, self.topics.partitions)
         stop = asyncio.Event()

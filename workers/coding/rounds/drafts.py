@@ -10,9 +10,10 @@ from contextlib import asynccontextmanager
 import msgspec
 import pygit2
 
+from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import LeftOut, ProposalRecord, Proposed, StoredResult
+from codeconvoy.schemas.proposals import AgentSession, LeftOut, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
@@ -22,8 +23,10 @@ from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.collecting import Collected, mode_of
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
 from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.snapshots.draft_rebase import with_known_files
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.task_records import latest_draft, task_ids
+from codeconvoy.workers.tasks.git.carry_change import merge_change
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
 
@@ -43,6 +46,9 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     draft = await _take_over(tools, task, await latest_draft(tools.records, task))
     if tools.program.starts_over and not (draft and draft.edited_by):
         return None
+    carried = task.carried
+    if carried and carried.change != NO_CHANGE and (not draft or draft.proposal.task_id in carried.continues):
+        return await _carried_draft(tools, task, carried, draft.session if draft else None)
     if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
         return await _add_tests(tools, task, draft, tests.held)
     if draft is None or draft.proposal.workspace == task.workspace:
@@ -51,6 +57,18 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     rebased = await tools.checkouts.rebase(draft, task.workspace, newest)
     news = rebased_message(rebased.conflicts, rebased.changed)
     return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
+
+
+async def _carried_draft(
+    tools: Tools, task: Task, carried: CarriedChange, session: AgentSession | None
+) -> StoredResult:
+    """Return a kept change as a draft on the user's new commits, with the conversation of its author."""
+    merged = await merge_change(tools.workspaces, tools.checkouts.snapshots, task, carried)
+    record = tools.writer.record(task, msgspec.structs.replace(merged.proposed, role=task.role))
+    # It stands for the round in which git has tried to carry the change.
+    record = msgspec.structs.replace(record, round=task.round - 1)
+    draft = StoredResult(proposal=record, is_draft=True, session=session)
+    return await asyncio.to_thread(with_known_files, draft, merged.old, merged.new)
 
 
 async def _take_over(tools: Tools, task: Task, draft: StoredResult | None) -> StoredResult | None:

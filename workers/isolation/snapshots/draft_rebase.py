@@ -31,7 +31,7 @@ def rebase_draft(
     """Merge the edits of a draft, which were made on `old`, into the snapshot `new` of a workspace."""
     draft, session = stored.proposal.payload, stored.session
     assert isinstance(draft, Proposed), "a draft holds edits"
-    move, merged = _merge_edits(edits, old, new)
+    move, merged = merge_edits(edits, old, new)
     rebased = [
         Edit(path=change.path, base=change.before, result=change.after, content=change.content)
         for change in merged
@@ -52,7 +52,7 @@ def rebase_draft(
     return Rebased(replace(stored, proposal=record, session=session), move.conflicts, changed)
 
 
-def _merge_edits(
+def merge_edits(
     edits: Sequence[FileChange], old: SnapshotTree, new: SnapshotTree
 ) -> tuple[Move, list[FileChange]]:
     """Return edits of `old` as edits of `new`, with the plan of that merge."""
@@ -67,14 +67,18 @@ def _merge_edits(
     return move, merged
 
 
-def cherry_pick(tree: SnapshotTree, before: SnapshotTree, after: SnapshotTree) -> SnapshotTree:
-    """Apply an agent's change, given as two snapshots, to an older one, except for conflicting files."""
+def edits_between(before: SnapshotTree, after: SnapshotTree) -> list[FileChange]:
     edits = []
     for path in after.files.since(before.files):
         entry = after.files.get(path)
         content = None if entry is None else after.contents.read(entry.blob)
         edits.append(FileChange(path, before.files.get(path), entry, content))
-    move, merged = _merge_edits(edits, before, tree)
+    return edits
+
+
+def cherry_pick(tree: SnapshotTree, before: SnapshotTree, after: SnapshotTree) -> SnapshotTree:
+    """Apply an agent's change, given as two snapshots, to an older one, except for conflicting files."""
+    move, merged = merge_edits(edits_between(before, after), before, tree)
     return with_edits(
         tree, [change for change in merged if not (change.path in move.conflicts or original_of(change.path))]
     )

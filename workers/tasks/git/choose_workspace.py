@@ -1,27 +1,33 @@
 """Chooses the workspace of a job that names none: the last one of its ref, or a new one.
 
 The workspaces of a ref are numbered without gaps: NAME, NAME-2, NAME-3. Workers that choose at the same time
-therefore open the same next one, and the log decides whose base it gets.
+therefore open the same next one, and the log decides whose base it gets. The kept changes of the last one
+are then carried into it.
 """
 
 import asyncio
 from collections.abc import Container, Iterator, Sequence
+from contextlib import suppress
 from itertools import count
 
 import msgspec
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_spec import workspace_for
-from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.schemas.tasks import ImportWork, PublishWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.lifetime import why_discarded, why_over, why_unfit
+from codeconvoy.workers.git.lifetime import why_discarded, why_outdated, why_over, why_unfit
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, ref_name
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git.carry_plan import read_jobs
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, RefConflict, enter_workspace, open_workspace
-from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote
-from codeconvoy.workers.tasks.git.result_branch import read_branch
+from codeconvoy.workers.tasks.git.kept_changes import KeptChanges
+from codeconvoy.workers.tasks.git.publish_changes import publish_changes
+from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote, link_of
+from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
 _TRIES = 20
@@ -46,59 +52,129 @@ async def choose_workspace(
         Unavailable: the repository or the projection can't be read.
     """
     ref = f"commit {asked.commit[:12]}" if asked.ref == asked.commit else asked.ref
+    if work.is_again and (stayed := await _stay(access, task, work, source, asked)) is not None:
+        return stayed
     for _ in range(_TRIES):
-        known, name = await _workspaces_of_ref(access, task, source, asked)
+        known, name = await _workspaces_of_ref(access, task, source, asked, is_again=work.is_again)
         last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
+        if work.is_again and not _inherits(last, known, task.workspace):  # its work would be left behind
+            return Entered(await access.view(task.workspace), "")
         reason = f"no earlier job has work pending on {work.branch or ref}"
+        carries = False
         if last is not None and remote is not None and (over := await remote.why_over(last)):
             reason = over
         elif last is not None:
             if remote is not None and remote.is_local and branch_tip(source, last.base.branch) is not None:
                 await remote.pull(last)
-            continued = await _continue(access, _moved(task, last.name), work, source, asked)
+            continued = await _continue(access, task, last.name, work, source, asked)
             if isinstance(continued, Entered):
                 return continued
             reason = continued
+            carries = work.follows_ref and await _leave(access, task, last.name, known, source)
         taken = remote.branches if remote else ()
         branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
         base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "")
+        base = msgspec.structs.replace(base, carried_by=task.job_id if carries else "")
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
-            return entered._replace(start=f"starts {branch} from {ref}: {reason}")
+            kept = f", with the kept work of {last.base.branch}" if last and carries else ""
+            return entered._replace(start=f"starts {branch} from {ref}{kept}: {reason}")
     raise Unavailable("git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again")
 
 
-async def _continue(
+async def _stay(
     access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, asked: Base
-) -> Entered | str:
-    """Enter the task's workspace, or return the reason why the job needs a new one."""
+) -> Entered | None:
+    """Bring a running job's own workspace up to the ref. Return None if its work has to be carried."""
     view, tip = await read_branch(access, task.workspace, source)
+    if tip is None and view.published is not None and view.published.change:
+        return Entered(view, "")  # the user has deleted the branch, and the job's end writes it again
+    if work.branch or _has_pull_request(view):
+        return await enter_workspace(access, task, work, source, asked)
+    lineage = await access.lineage(view, source)
+    if work.check_failure:
+        return None
+    if await asyncio.to_thread(why_outdated, source.repo, view.base, lineage, tip, source.commit):
+        return None
+    with suppress(RefConflict):
+        return await enter_workspace(access, task, work, source, asked, is_replaceable=True)
+    return None
+
+
+def _inherits(last: WorkspaceView | None, known: Sequence[WorkspaceView], name: str) -> bool:
+    """Return whether the kept changes of a workspace are carried, in the end, into the last one."""
+    by_name = {view.name: view for view in known}
+    while last is not None and last.name != name:
+        last = by_name.get(last.base.follows) if last.base.carried_by else None
+    return last is not None
+
+
+async def _leave(
+    access: WorkspaceAccess, task: Task, name: str, known: Sequence[WorkspaceView], source: Source
+) -> bool:
+    """Return whether a workspace has kept changes, or may get some. Its branch stays, with all of them."""
+    jobs = await read_jobs(access, task)
+    task = _moved(task, name)
+    view, tip = await read_branch(access, name, source)
+    with suppress(BadInput):  # it was reset to a commit of the ref, which adds no work
+        await take_in_branch(access, task, view, source, tip)
+    view = await access.view(view.name)
+    if not await KeptChanges(access, source, jobs).pending(view):
+        in_use = {job.spec.workspace for job in jobs if job.spec and job.imported and not job.ended}
+        return any(_inherits(view, known, workspace) for workspace in in_use)
+    await access.withdraw_conflicts(source, await access.lineage(view, source), source.commit)
+    green = view.gate.green
+    if green is not None and green > (view.published.change if view.published else 0):
+        with suppress(BadInput):  # the changes are carried from the log
+            published = await publish_changes(access, task, PublishWork(is_interim=True))
+            task_id = ids.derived("leave", task.task_id, task.round, green)
+            await access.record(access.writer.ownerless(view.name, task_id, published))
+    return True
+
+
+def _has_pull_request(view: WorkspaceView) -> bool:
+    return bool(link_of(view).commit)
+
+
+async def _continue(
+    access: WorkspaceAccess, task: Task, name: str, work: ImportWork, source: Source, asked: Base
+) -> Entered | str:
+    """Enter a workspace, or return the reason why the job needs a new one."""
+    view, tip = await read_branch(access, name, source)
+    if work.check_failure and name == task.workspace:
+        return f"{view.base.branch} fails the check with the new commits of {asked.ref}"
+    task = _moved(task, name)
     if work.branch and tip is not None and not contains(source.repo, source.commit, tip):
         # A new workspace would have to overwrite the commits of the branch that the job names.
         return await enter_workspace(access, task, work, source, asked)
     if work.needs_gate and view.base.gate is None:
         return f"a campaign needs a gate, and {view.base.branch} has none"
     lineage = await access.lineage(view, source)
-    over = await asyncio.to_thread(why_over, source.repo, view.base, lineage, tip, source.commit)
+    # A pull request keeps its branch, so a conflict is resolved by a merge.
+    merges = work.follows_ref and _has_pull_request(view)
+    over = await asyncio.to_thread(why_over, source.repo, view.base, lineage, tip, source.commit, merges)
     if not over and view.published is not None and view.published.red_branch:
         red_tip = await asyncio.to_thread(branch_tip, source, view.published.red_branch)
         kept = (source.commit, *filter(None, [tip]))
         over = await asyncio.to_thread(why_discarded, source.repo, lineage, red_tip, kept)
+    if reason := over or why_unfit(view.base, asked):
+        return reason
     try:
-        return over or why_unfit(view.base, asked) or await enter_workspace(access, task, work, source, asked)
+        return await enter_workspace(access, task, work, source, asked, is_replaceable=not merges)
     except RefConflict as conflict:  # with work that is not on the branch yet
         return conflict.reason
 
 
 async def _workspaces_of_ref(
-    access: WorkspaceAccess, task: Task, source: Source, asked: Base
+    access: WorkspaceAccess, task: Task, source: Source, asked: Base, *, is_again: bool
 ) -> tuple[list[WorkspaceView], str]:
     """Return the workspaces of the job's ref, the oldest first, and the name of the next one.
 
     The first workspace is named after the ref as its job spelled it, such as `HEAD`.
     """
     stem = workspace_for(asked.repository, asked.ref)
-    spellings = dict.fromkeys((workspace_for(asked.repository, "HEAD"), task.workspace))
+    spelled = stem if is_again else task.workspace
+    spellings = dict.fromkeys((workspace_for(asked.repository, "HEAD"), spelled))
     known: list[WorkspaceView] = []
 
     async def is_used(name: str) -> bool:

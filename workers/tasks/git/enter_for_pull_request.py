@@ -9,8 +9,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.choose_workspace import choose_workspace
-from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace
+from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace, take_in_ref
 from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote
 
 
@@ -49,6 +50,8 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
         if over := await remote.why_over(known):
             raise BadInput("workspace", over, "A workspace has one pull request: use another workspace")
         await remote.pull(known)
+        if work.is_update or work.is_again:
+            return await _merge_base(remote, task, work, asked, known)
         if remote.wanted.feedback:
             # Reviewers expect only the fix, and the ref may have commits that its user has not pushed.
             source = replace(source, commit=known.base.commit)
@@ -56,6 +59,17 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
     asked = msgspec.structs.replace(asked, commit=source.commit)
     entered = await enter_workspace(access, task, work, source, asked)
     return Entered(entered.view, start or entered.start + _describe_ref(remote, asked.ref), source.commit)
+
+
+async def _merge_base(
+    remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base, view: WorkspaceView
+) -> Entered:
+    """Merge the remote's base branch. The job's ref may have commits that its user has not pushed."""
+    access, base = remote.access, replace(remote.source, commit=remote.base_tip)
+    await enter_workspace(access, task, work, replace(base, commit=view.base.commit), asked)
+    await take_in_ref(access, await access.view(view.name), base, asked.ref, displaces=True)
+    start = f"continues {view.base.branch}, up to date with the remote's {remote.target.base}"
+    return Entered(await access.view(view.name), start, base.commit)
 
 
 def _describe_ref(remote: PullRequestRemote, ref: str) -> str:

@@ -19,6 +19,7 @@ from codeconvoy.workers.git.source import Local, Source, locate
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git.merge_ref import merge_displacing
 from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git.workspace_access import STILL_MERGING, WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -44,9 +45,17 @@ class Entered(NamedTuple):
 
 
 async def enter_workspace(
-    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, asked: Base
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    asked: Base,
+    *,
+    is_replaceable: bool = False,
 ) -> Entered:
     """Make the task's workspace ready for its job. If it is new, it gets the base `asked`.
+
+    If the ref conflicts with a workspace that `is_replaceable`, the caller carries the work to a new one.
 
     Raises:
         BadInput: the job doesn't fit the workspace, or its ref can't be merged into it.
@@ -68,7 +77,8 @@ async def enter_workspace(
     await asyncio.to_thread(_check_unused, source, branch, tip, lineage)
     # The branch comes first: a person may have resolved a conflict with the ref there.
     conflict = await take_in_branch(access, task, view, source, tip)
-    await _take_in_ref(access, await access.view(name), source, asked.ref)
+    displaces = work.follows_ref and not is_replaceable
+    await take_in_ref(access, await access.view(name), source, asked.ref, displaces=displaces)
     start = _describe_start(before, work, branch, asked.ref)
     if work.gate is not None and view.base.gate is None:
         start += "; its workspace was opened without a gate, so the check runs only at the end"
@@ -94,8 +104,18 @@ def _describe_start(before: WorkspaceView | None, work: ImportWork, branch: str,
     return f"continues {branch}, up to date with {ref}: {why}"
 
 
-async def _take_in_ref(access: WorkspaceAccess, view: WorkspaceView, source: Source, ref: str) -> None:
+async def take_in_ref(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, ref: str, *, displaces: bool
+) -> None:
+    """Merge the commit of `source` into a workspace. If it `displaces`, it wins in conflicting files.
+
+    Raises:
+        RefConflict: it can't be merged.
+        Unavailable: no merge worker has answered in time.
+    """
     conflict = await access.take_in(source, await access.lineage(view, source), source.commit, ref)
+    if displaces and conflict not in ("", STILL_MERGING):
+        conflict = await merge_displacing(access, await access.view(view.name), source, ref)
     at, branch = f"{ref} at {source.commit[:12]}", view.base.branch
     if conflict == STILL_MERGING:
         raise Unavailable("git", f"{at} is still being merged", "Is `convoy worker merge` running?")
@@ -122,6 +142,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
             directory=base.directory,
             follows=base.follows,
             gate=base.gate,
+            carried_by=base.carried_by,
             files=part,
             part=number,
             parts=len(parts),

@@ -1,7 +1,7 @@
 """Does the tasks of the service role `git`: repositories in, changes out.
 
-It opens workspaces, takes in the commits of people, undoes jobs and publishes. A task that is delivered
-again finds what it has done before, and does the rest.
+It opens workspaces, takes in the commits of people, carries and undoes changes, and publishes. A task that is
+delivered again finds what it has done before, and does the rest.
 """
 
 from collections.abc import Awaitable, Mapping
@@ -11,8 +11,11 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ProposalPayload
-from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
+from codeconvoy.schemas.tasks import CarryWork, ImportWork, PublishWork, RevertWork, Task
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.tasks.git.carry_change import carry_change
 from codeconvoy.workers.tasks.git.import_files import import_files
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git.publish_pull_request import Describe, publish_pull_request
@@ -34,6 +37,7 @@ class GitTasks(Executor):
         """`environment` names forges and holds their tokens."""
         self._access, self._jobs, self._environment = access, jobs, environment or {}
         self._describe = describe
+        self._snapshots = Snapshots(FileReader(access.workspaces, access.cache))
 
     @override
     async def execute(self, task: Task) -> ProposalPayload | None:
@@ -42,6 +46,8 @@ class GitTasks(Executor):
                 return await self._with_remedy(
                     task, import_files(self._access, task, work, self._environment)
                 )
+            case CarryWork():
+                return await carry_change(self._access.workspaces, self._snapshots, task, work.carried)
             case RevertWork():
                 return await self._with_remedy(task, revert(self._access, task, work))
             case PublishWork():

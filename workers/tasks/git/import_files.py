@@ -5,6 +5,8 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+import msgspec
+
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.globs import literal_glob, matches, may_match_below
@@ -17,6 +19,7 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import is_in_git, read_blob
 from codeconvoy.workers.git.identity import read_identity
+from codeconvoy.workers.git.new_commits import describe_behind
 from codeconvoy.workers.git.pruned import borrow, protect
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.push import check_push
@@ -35,6 +38,7 @@ from codeconvoy.workers.git.signing import check_signing
 from codeconvoy.workers.git.source import Source, open_source, ref_name
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
+from codeconvoy.workers.tasks.git.carry_plan import add_carry_plan
 from codeconvoy.workers.tasks.git.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git.enter_for_pull_request import enter_for_pull_request
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace
@@ -83,6 +87,8 @@ async def import_files(
             edited.
         Unavailable: the repository can't be read, or the workspace does not open in time.
     """
+    if work.is_again and not work.chooses_workspace:  # `HEAD` may name another branch by now
+        work = msgspec.structs.replace(work, ref=(await access.view(task.workspace)).base.ref)
     source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
     ref = await asyncio.to_thread(ref_name, source, work.ref)
     view, start, commit = await _enter(access, task, work, source, ref, environment or {})
@@ -103,11 +109,22 @@ async def import_files(
         absent=selection.absent,
         skipped=tuple(SkippedFile(path=skip.path, reason=skip.reason) for skip in selection.skipped),
         start=start,
-        choice=choice if work.chooses_workspace else None,
+        choice=choice if work.chooses_workspace and (is_elsewhere or not work.is_again) else None,
         has_gate=view.base.gate is not None,
         protected=linked,
     )
+    if work.follows_ref and not _is_for_plan(task):
+        source = replace(source, commit=result.commit)
+        result = await add_carry_plan(access, task, work, source, view, result)
+        if work.pull_request is None:  # else `start` compares the ref with the remote itself
+            behind = await asyncio.to_thread(describe_behind, source, ref)
+            result = msgspec.structs.replace(result, behind=behind)
     return Proposed(snapshot=0 if is_elsewhere else view.changes, carried=last, result=result, role=GIT_ROLE)
+
+
+def _is_for_plan(task: Task) -> bool:
+    """Return whether an import only adds the files that a plan names."""
+    return task.task_id == ids.task_id(task.job_id, "import", GIT_ROLE, "", 1)
 
 
 async def _enter(
@@ -119,7 +136,7 @@ async def _enter(
     environment: Mapping[str, str],
 ) -> Entered:
     """Check that the job's work could be published, and enter its workspace."""
-    if task.task_id == ids.task_id(task.job_id, "import", GIT_ROLE, "", 1):  # only adds the files of a plan
+    if _is_for_plan(task):
         view = await access.view(task.workspace)
         taken = [change.commit for change in await access.workspaces.changes(view.name) if change.commit]
         await asyncio.to_thread(borrow, source, [view.base.commit, *taken], access.cache)
@@ -135,8 +152,9 @@ async def _enter(
         directory=task.directory,
         gate=work.gate,
     )
-    await asyncio.to_thread(check_push, source, check_branch(asked.branch))
-    await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))
+    if not work.is_again:
+        await asyncio.to_thread(check_push, source, check_branch(asked.branch))
+        await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))
     if work.pull_request is not None:
         async with open_remote(access, source, ref, work.pull_request, environment) as remote:
             return await enter_for_pull_request(remote, task, work, asked)

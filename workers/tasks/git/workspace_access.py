@@ -15,7 +15,15 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode, Strategy
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.paths import is_normal
-from codeconvoy.schemas.proposals import IN_GIT, MAX_PROPOSAL_BYTES, Edit, ProposalRecord, Proposed, Terms
+from codeconvoy.schemas.proposals import (
+    IN_GIT,
+    MAX_PROPOSAL_BYTES,
+    Edit,
+    ProposalRecord,
+    Proposed,
+    Terms,
+    Void,
+)
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.contents import fill, is_in_git, read_blob, read_blobs
@@ -27,7 +35,7 @@ from codeconvoy.workers.git.source import Source, fetch_commits
 from codeconvoy.workers.git.trailers import one_line, text_of
 from codeconvoy.workers.git.trees import Files, is_utf8
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
-from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, SeenFile, Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 PEOPLE = Terms(strategies=(Strategy.THREE_WAY, Strategy.HUMAN), goal="Take in a commit")
@@ -49,6 +57,8 @@ class WorkspaceAccess:
     """The directory in which mirrors of URLs are kept."""
     tracing: Tracing = OFF
     identity: IdentitySettings = field(default_factory=IdentitySettings)
+    jobs: Jobs | None = None
+    """The source of the authors of changes."""
 
     async def view(self, workspace: str) -> WorkspaceView:
         """Read a workspace that has been opened.
@@ -95,13 +105,29 @@ class WorkspaceAccess:
 
         `origin` is the ref or the result branch whose tip the commit is.
         """
-        heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
-        heads += await self._taken_without_change(source, lineage, tip, heads)
-        differences = await asyncio.to_thread(incoming, source.repo, tip, heads)
+        differences, held = await self.incoming(source, lineage, tip)
         if differences is None:
             return ""
         task_id = _take_in_id(lineage, tip)
-        return await self.propose_commit(source, lineage, task_id, differences, tip, origin, held=heads[0])
+        return await self.propose_commit(source, lineage, task_id, differences, tip, origin, held=held)
+
+    async def incoming(self, source: Source, lineage: Lineage, tip: str) -> tuple[Differences | None, str]:
+        """Return what a commit brings, or None if the workspace has it, and a commit that it does have."""
+        heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
+        heads += await self._taken_without_change(source, lineage, tip, heads)
+        return await asyncio.to_thread(incoming, source.repo, tip, heads), heads[0]
+
+    async def withdraw_conflicts(self, source: Source, lineage: Lineage, tip: str) -> None:
+        """Stop asking people to resolve the conflicts with a ref's commits, since the authors now do."""
+        heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
+        for commit in await asyncio.to_thread(_recent_commits, source.repo, tip, heads):
+            task_id = _take_in_id(lineage, commit)
+            known = await self.workspaces.round(lineage.workspace, task_id)
+            if known.answer is not None and known.answer.kind is AnswerKind.SENT_BACK:
+                void = Void(reason=known.answer.reason)
+                await self.record(
+                    self.writer.of_round(lineage.workspace, "", task_id, known.number + 1, void)
+                )
 
     async def _taken_without_change(
         self, source: Source, lineage: Lineage, tip: str, heads: Sequence[str]
@@ -110,10 +136,7 @@ class WorkspaceAccess:
 
         No change names it. If its edits were taken in again, they would undo later work on these files.
         """
-        commits = await asyncio.to_thread(
-            lambda: [str(commit.id) for commit in islice(walk(source.repo, tip, heads), _RECENT_COMMITS)]
-        )
-        for commit in commits:
+        for commit in await asyncio.to_thread(_recent_commits, source.repo, tip, heads):
             answer = (await self.workspaces.round(lineage.workspace, _take_in_id(lineage, commit))).answer
             if answer is not None and answer.kind is AnswerKind.LANDED:
                 return [commit]
@@ -178,6 +201,10 @@ class WorkspaceAccess:
             message=f"Merge commit '{tip[:12]}'\n\n{subject}",
             taken_from=origin,
         )
+
+
+def _recent_commits(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> list[str]:
+    return [str(commit.id) for commit in islice(walk(repo, tip, heads), _RECENT_COMMITS)]
 
 
 def _take_in_id(lineage: Lineage, commit: str) -> str:

@@ -39,9 +39,12 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
         files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
         if after.imported.start:
             yield plain(after.imported.start)
+        if after.imported.behind:
+            yield plain(after.imported.behind)
         yield f"begins at commit {after.imported.commit[:12]}{files}"
         for skip in after.imported.skipped:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
+    yield from _move(before, after)
     for task_id, state in after.tasks.items():
         yield from _preflight_changes(before.tasks.get(task_id) if before else None, state)
     yield from _prepare_runs(before, after)
@@ -59,7 +62,14 @@ def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     before, after = earlier.job if earlier else None, view.job
     for task_id, state in after.tasks.items():
         yield from _preflight_warnings(before.tasks.get(task_id) if before else None, state)
+    yield from _move(before, after)
     yield from _assumptions(before, after)
+
+
+def _move(before: JobState | None, after: JobState) -> Iterator[str]:
+    """Yield a line if a running job has left its branch for a new one."""
+    if before and before.imported and after.imported and before.imported.choice != after.imported.choice:
+        yield plain(after.imported.start)
 
 
 def _assumptions(before: JobState | None, after: JobState) -> Iterator[str]:

@@ -92,7 +92,8 @@ def test_refused_work_that_conflicts_with_the_ref_does_not_hide_the_ref(tmp_path
     git(tmp_path / "shop", "push", str(remote), "main")
     branch, start = jobs.run("two", repository=url)
     assert "conflicts with the work for" in start
-    assert texts_of(remote, branch) == {"a": "person", "two": "agent"}
+    assert jobs.seen[1] == {"a": "person"}
+    assert texts_of(remote, branch) == {"a": "agent", "two": "agent"}
 
 
 def test_a_key_that_is_revoked_during_a_job_is_not_waited_for(tmp_path, remote, url):

@@ -22,6 +22,8 @@ class PullRequest:
     """The newest commit of the ref that it contains."""
     prepare: str
     files: dict[str, str] = field(default_factory=dict)
+    is_outdated: bool = False
+    """The next job carries its files to a new branch."""
 
 
 class History:
@@ -40,7 +42,7 @@ class History:
         for _ in range(6):
             self.job()
             for _ in range(self.random.randint(0, 3)):
-                action = self.random.choice(always + (closing + reviewing * 2 if self.request else []))
+                action = self.random.choice(always + (closing + reviewing * 2 if self.is_current else []))
                 print(action.__name__)
                 action()
         self.job()
@@ -48,6 +50,10 @@ class History:
     @property
     def request(self):
         return self.open.get(self.ref)
+
+    @property
+    def is_current(self):
+        return self.request is not None and not self.request.is_outdated
 
     def git(self, *arguments):
         return git(self.repo, *arguments)
@@ -60,9 +66,10 @@ class History:
         return path, f"text {number}"
 
     def job(self):
-        if self.request and self.request.prepare != self.prepare:
-            del self.open[self.ref]
-        expected = texts_of(self.repo, "HEAD") | (self.request.files if self.request else {})
+        carried = {}
+        if self.request and (self.request.is_outdated or self.request.prepare != self.prepare):
+            carried = self.open.pop(self.ref).files
+        expected = texts_of(self.repo, "HEAD") | (self.request.files if self.request else carried)
         path, text = self.edit(expected)
         reads = tuple(sorted(self.paths - {path}))
         branch, start = self.jobs.run(path, text, reads=reads, prepare=self.prepare)
@@ -72,7 +79,7 @@ class History:
         assert start.startswith("continues" if self.request else "starts")
         assert branch == self.request.branch if self.request else branch not in self.branches
         self.branches.add(branch)
-        request = self.open.setdefault(self.ref, PullRequest(branch, "", self.prepare))
+        request = self.open.setdefault(self.ref, PullRequest(branch, "", self.prepare, carried))
         request.files[path] = text
         request.builds_on = self.git("merge-base", "HEAD", branch)
 
@@ -101,8 +108,7 @@ class History:
         if self.request:
             is_built_on = self.request.builds_on == self.git("rev-parse", "HEAD")
             drop()
-            if is_built_on:
-                self.close()
+            self.request.is_outdated |= is_built_on
 
     def prune(self):
         self.git("reflog", "expire", "--expire=now", "--all")
@@ -117,7 +123,7 @@ class History:
 
     def conflict(self):
         commit(self.repo, {min(self.request.files): b"person %d" % next(self.numbers)})
-        self.close()
+        self.discard()
 
     # What people do with the result
 

@@ -70,19 +70,27 @@ def test_a_conflict_with_the_ref_leaves_the_old_branch_alone(repo, jobs):
     commit(repo, {"a": b"person"})
     second, start = jobs.run("two")
     assert start.endswith(f"main conflicts with {first} in 'a'")
-    assert (pending(repo, second), git(repo, "rev-parse", first)) == (["two"], tip)
+    assert pending(repo, second) == ["a", "two"]
+    assert git(repo, "rev-parse", first) == tip
 
 
 @pytest.mark.parametrize("named", [{"workspace": "mine"}, {"branch": "convoy/mine"}])
-def test_a_job_that_must_continue_fails_before_its_agent_if_the_ref_conflicts(repo, jobs, named):
-    jobs.run("a", **named)
+def test_a_job_that_must_continue_has_the_author_resolve_a_conflict_with_the_ref(repo, jobs, named):
+    first, _ = jobs.run("a", **named)
     commit(repo, {"a": b"person"})
-    assert "Merge main into convoy/mine" in jobs.fail("two", **named)
-    assert len(jobs.seen) == 1
-    git(repo, "switch", "convoy/mine")
-    git(repo, "merge", "--no-edit", "-Xtheirs", "main")
-    git(repo, "switch", "main")
-    assert pending(repo, jobs.run("two", **named)[0]) == ["two"]
+    assert jobs.run("two", **named)[0] == first
+    assert jobs.seen[1] == {"a": "person"}
+    assert pending(repo, first) == ["a", "two"]
+    assert git(repo, "rev-list", f"{first}..main") == ""
+
+
+def test_a_job_says_that_its_branch_is_behind_its_upstream(repo, jobs):
+    git(repo, "branch", "theirs", commit(repo, {"new": b"person"}))
+    git(repo, "reset", "--hard", "HEAD~")
+    git(repo, "branch", "--set-upstream-to", "theirs")
+    assert jobs.end_of(jobs.submit("one")).imported.behind.startswith("main is 1 commit behind theirs")
+    git(repo, "merge", "theirs")
+    assert jobs.end_of(jobs.submit("two")).imported.behind == ""
 
 
 def test_a_named_workspace_outlives_its_branch_and_a_named_branch_starts_afresh(repo, jobs):

@@ -1,0 +1,123 @@
+"""Plans an update: the job without goals that brings a result up to the tip of the user's branch."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import pygit2
+from msgspec.structs import replace
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.submit import CHOICE_SECONDS
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.lookup import current_job
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.carrying import lacking_goals
+from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
+from codeconvoy.schemas.roles import RoleKind
+from codeconvoy.workers.git.comparison import compare_result
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+
+async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Continuation:
+    """Plan the update of the result that holds a job's work. There is no successor if it is up to date.
+
+    Args:
+        fleet: the connected fleet.
+        job: any job of that result.
+        usd: the budget for authors whose changes no longer fit; None: that of the result's last job.
+
+    Raises:
+        BadInput: the job has no result, or its repository or its ref is gone.
+    """
+    jobs = await fleet.jobs().jobs()
+    job = current_job(job, jobs)
+    view = await fleet.workspaces().view(job.spec.workspace) if job.spec and job.imported else None
+    if view is None:
+        short = job.job_id[:SHORT_ID]
+        raise BadInput(
+            "job", f"{short} has no result to update", f"See what became of it: convoy status {short}"
+        )
+    on_result = [other for other in jobs if _has_worked_on(other, view)] or [job]
+    if running := next((other for other in on_result if not other.ended), None):
+        return Continuation(running, is_ending=True)
+    latest = on_result[0]
+    is_complete = not (lacking_goals(latest) or latest.following.unlisted)
+    if is_complete and await asyncio.to_thread(_is_up_to_date, view, fleet.cache):
+        return Continuation(latest)
+    spec = plan_update(view, on_result, jobs)
+    return Continuation(
+        latest, successor=spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+    )
+
+
+def _has_worked_on(job: JobState, view: WorkspaceView) -> bool:
+    spec = job.spec
+    return (
+        spec is not None and spec.workspace == view.name and job.imported is not None and not spec.plan_only
+    )
+
+
+def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequence[JobState]) -> JobSpec:
+    """Return the update of a workspace, with the settings of its jobs, of which the latest comes first."""
+    # A follow-up may have had only the rest of a budget.
+    job = next((one for one in on_result if one.spec and not one.spec.retry.follow_up), on_result[0])
+    assert job.spec is not None, "the job has worked on the result"
+    # If two users ask at the same moment, the work is still paid for once.
+    updates = [other.job_id for other in jobs if other.spec and other.spec.retry.is_update and other.ended]
+    key = ids.derived("update", view.name, on_result[0].job_id, *updates[:1])
+    spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
+    spec = replace(spec, ref=view.base.ref, escalate=spec.escalate if job.spec.mode is JobMode.GOALS else "")
+    if not spec.check and view.base.check:  # a job without a check is held to that of its workspace
+        spec = replace(spec, check=view.base.check)
+    link = view.published.pull_request if view.published else None
+    if link is not None and link.commit:
+        return replace(spec, pull_request=link.settings)
+    return with_free_choice(job, spec)
+
+
+def _is_up_to_date(view: WorkspaceView, cache: Path) -> bool:
+    """Return whether a whole result is on its branch, has the tip of its ref, and has passed with it."""
+    published = view.published
+    if published is None or published.change < view.changes or published.pull_request is not None:
+        return False  # only the git worker reads the base of a pull request
+    source = open_source(view.base.repository, view.base.ref, cache)
+    tip = branch_tip(source, view.base.branch) or published.commit
+    if tip != published.commit or tip not in source.repo:
+        return False
+    if contains(source.repo, source.commit, tip):  # it was applied
+        return True
+    has_passed = view.base.gate is None or view.gate.is_green_at(view.changes)
+    return has_passed and _builds_on(source.repo, view, tip, source.commit)
+
+
+def _builds_on(repo: pygit2.Repository, view: WorkspaceView, tip: str, ref: str) -> bool:
+    """Return whether a result has the tip of its ref, and no commit that a reset has taken off the ref."""
+    if not contains(repo, tip, ref):
+        return False
+    return not compare_result(repo, view.name, view.base.commit, tip, ref).foreign
+
+
+async def read_earlier_authors(fleet: Fleet, job_id: str) -> set[str]:
+    """Return the roles that a job may need for kept goals: those of its workspace, and those it carries."""
+    job = None
+    with suppress(Unavailable, RedisError, TimeoutError):  # the job is submitted all the same
+        async with asyncio.timeout(CHOICE_SECONDS):
+            await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
+            job = await fleet.jobs().job(job_id)
+    if job is None or job.spec is None:
+        return set()
+    carried = filter(None, (*job.following.pending, *(state.task.carried for state in job.tasks.values())))
+    changes = await fleet.workspaces().changes(job.spec.workspace)
+    roles = {*(change.author.role for change in carried), *(change.role for change in changes)}
+    return {name for name, role in fleet.roles.items() if name in roles and role.kind is RoleKind.EDIT}

@@ -1,0 +1,39 @@
+"""The changes of a result that are carried onto the tip of the user's branch."""
+
+import msgspec
+
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.messages import UserMessage
+
+NO_CHANGE = 0
+"""The change number of work that is in place already, and that its author only has to mend."""
+
+
+class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
+    """A kept change that a workspace lacks, with all that is needed to hand it to its author."""
+
+    workspace: str
+    """The workspace that holds the change."""
+    change: int
+    paths: tuple[str, ...]
+    """The files whose edits are carried. The other edits were undone, or are in place."""
+    job_id: str
+    """The job in which the change was first made; empty if a person made it."""
+    author: TaskSpec
+    """The role, the goal and the scope of its author."""
+    continues: tuple[str, ...] = ()
+    """The finished tasks of its goal, the latest first."""
+    messages: tuple[UserMessage, ...] = ()
+    """The user's messages that the author has read."""
+    cause: str = ""
+    """The new commits of the user's branch, as a message to the author."""
+
+    @property
+    def goal_key(self) -> str:
+        """A name that the changes of one goal share."""
+        return self.continues[-1] if self.continues else f"{self.workspace}#{self.change}"
+
+    @property
+    def delivered(self) -> int:
+        """The number of the last message that the author has read."""
+        return self.messages[-1].number if self.messages else 0

@@ -1,0 +1,221 @@
+"""A result follows the user's branch: kept goals are carried onto its tip, with real git and a real check."""
+
+import pytest
+
+from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
+from codeconvoy.orchestrator.views.lookup import find_task
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.job_facts import JobStatus
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+
+extended = pytest.mark.extended
+CHECK = 'for file in *.call; do [ ! -e "$file" ] || cmp "$file" api || exit 1; done'
+"""Each caller has to use the present name of the function."""
+
+
+class Coder:
+    """The goal `call X` writes a caller, `sign X` adds X to the only line of `list`, and `write X` a file."""
+
+    def __init__(self):
+        self.meanwhile = None
+        self.gives_up = False
+
+    def __call__(self, task, files):
+        if self.gives_up and task.carried:
+            raise AgentError("it is too hard")
+        if self.meanwhile is not None:
+            self.meanwhile, meanwhile = None, self.meanwhile
+            meanwhile()
+        verb, name = (task.messages[-1].text if task.messages else task.goal).split()
+        if verb == "call":
+            return {f"{name}.call": files["api"]}
+        if verb == "sign":
+            return {"list": f"{files['list'].strip()} {name}\n"}
+        return {name: f"{name}\n"}
+
+
+@pytest.fixture
+def repo(tmp_path):
+    path = repository(tmp_path / "shop", {"api": b"total\n", "list": b"names:\n"})
+    commit(path, {"mine": b"first\n"}, "My own work")
+    return path
+
+
+@pytest.fixture
+def coder():
+    return Coder()
+
+
+@pytest.fixture
+def jobs(repo, coder):
+    with goal_jobs(repo, coder, CHECK) as running:
+        yield running
+
+
+def amend(repo):
+    git(repo, "reset", "--quiet", "--soft", "HEAD~")
+    commit(repo, {"mine": b"second\n"}, "My own work")
+
+
+def sign(repo):
+    commit(repo, {"list": b"names: ann\n"}, "Sign the list\n\nAnn comes first.")
+
+
+def rename(repo):
+    commit(repo, {"api": b"sum\n"}, "Rename total to sum")
+
+
+def result_of(repo, job):
+    """Return the files of a job that has succeeded on the tip of main."""
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    assert git(repo, "rev-list", f"{job.published.branch}..main") == ""
+    return texts_of(repo, job.published.branch)
+
+
+def test_a_follow_up_after_a_rewrite_has_all_goals_and_calls_only_its_own_agent(repo, jobs):
+    first = jobs.run("call a", "write b")
+    goal = goal_ids(first)["call a"]
+    amend(repo)
+    jobs.rounds.clear()
+    second = jobs.tell(goal[:8], "write c")
+    assert result_of(repo, second).keys() == {"api", "list", "mine", "a.call", "b", "c"}
+    subjects = git(repo, "log", "--format=%s", f"main..{second.published.branch}").splitlines()
+    assert sorted(subjects) == ["call a", "write b", "write c"]
+    assert [task.goal_id for task in jobs.rounds] == [goal]
+    assert jobs.wait(find_task(jobs.fleet.jobs(), goal[:8]))[0].job_id == second.job_id
+    assert "b" in texts_of(repo, first.published.branch)
+    assert jobs.audit().clean
+
+
+@pytest.mark.parametrize("is_running", [False, pytest.param(True, marks=extended)])
+@pytest.mark.parametrize(
+    ("move", "goal", "told", "path", "text"),
+    [
+        (sign, "sign bob", "Ann comes first.", "list", "names: ann bob\n"),
+        (rename, "call a", "Rename total to sum", "a.call", "sum\n"),
+    ],
+)
+def test_only_the_author_at_fault_is_called(repo, jobs, coder, is_running, move, goal, told, path, text):
+    if is_running:
+        coder.meanwhile = lambda: move(repo)
+    first = last = jobs.run(goal, "write b")
+    if not is_running:
+        move(repo)
+        last = jobs.update(first)
+    files = result_of(repo, last)
+    assert files[path] == text
+    assert "b" in files
+    (again,) = jobs.rounds[2:]
+    assert again.goal_id == goal_ids(first)[goal]
+    assert told in again.feedback[-1]
+    assert jobs.update(first) is None
+    assert not jobs.wait(conflicts_without_job(jobs.fleet))
+    assert jobs.audit().clean
+
+
+@extended
+def test_changes_that_build_on_each_other_are_carried_in_their_order(repo, jobs):
+    first = jobs.run("sign bob")
+    jobs.run("sign cay")
+    jobs.tell(goal_ids(first)["sign bob"], "sign dan")
+    for _ in range(2):
+        git(repo, "commit", "--quiet", "--amend", "-m", f"Reworded {_}")
+        assert result_of(repo, jobs.update(first))["list"] == "names: bob cay dan\n"
+    assert len(jobs.rounds) == 3
+
+
+@extended
+def test_a_goal_that_was_not_carried_is_named_and_the_next_job_tries_again(repo, jobs, coder):
+    first = jobs.run("sign bob", "write b")
+    sign(repo)
+    coder.gives_up = True
+    failed = jobs.update(first)
+    assert failed.status is JobStatus.PARTIAL
+    assert f"{goal_ids(first)['sign bob'][:8]} “sign bob”" in failed.reason
+    assert texts_of(repo, first.published.branch)["list"] == "names: bob\n"
+    coder.gives_up = False
+    git(repo, "commit", "--quiet", "--amend", "-m", "Reworded")
+    files = result_of(repo, jobs.run("write c"))
+    assert files["list"] == "names: ann bob\n"
+    assert files.keys() >= {"b", "c"}
+
+
+@extended
+def test_a_message_reaches_an_agent_that_has_failed_to_carry_its_goal(repo, jobs, coder):
+    first = jobs.run("sign bob")
+    sign(repo)
+    coder.gives_up = True
+    jobs.update(first)
+    coder.gives_up = False
+    jobs.rounds.clear()
+    assert result_of(repo, jobs.tell(goal_ids(first)["sign bob"], "sign rob"))["list"] == "names: ann rob\n"
+    assert len(jobs.rounds) == 1
+
+
+@extended
+def test_undone_and_applied_goals_are_not_carried(repo, jobs):
+    first = jobs.run("write a")
+    git(repo, "merge", "--quiet", "--squash", first.published.branch)
+    commit(repo, {}, "Squashed")
+    commit(repo, {"a": b"edited\n"})
+    second = jobs.run("write b", "write c")
+    jobs.undo(goal_ids(second)["write b"])
+    amend(repo)
+    files = result_of(repo, jobs.update(second))
+    assert files["a"] == "edited\n"
+    assert files.keys() == {"api", "list", "mine", "a", "c"}
+
+
+@extended
+@pytest.mark.parametrize("undone", ["goal", "old job", "carrying job"])
+def test_an_undo_after_a_carry_takes_back_only_what_it_names(repo, jobs, undone):
+    first = jobs.run("write a")
+    jobs.run("write b")
+    amend(repo)
+    last = jobs.run("write c")
+    jobs.undo(
+        {"goal": goal_ids(first)["write a"], "old job": first.job_id, "carrying job": last.job_id}[undone]
+    )
+    kept = {"a", "b"} if undone == "carrying job" else {"b", "c"}
+    assert texts_of(repo, last.published.branch).keys() == {"api", "list", "mine", *kept}
+
+
+@extended
+@pytest.mark.parametrize(
+    ("move", "goal", "path", "text"),
+    [(sign, "sign bob", "list", "names: ann bob\n"), (rename, "call a", "a.call", "sum\n")],
+)
+def test_a_named_workspace_keeps_its_branch_and_its_commits(repo, jobs, move, goal, path, text):
+    first = jobs.run(goal, "write b", workspace="shared")
+    move(repo)
+    last = jobs.update(first)
+    assert result_of(repo, last)[path] == text
+    assert git(repo, "rev-list", f"{first.published.branch}..{first.published.commit}") == ""
+    assert last.published.branch == first.published.branch
+    assert len(jobs.rounds) == 3
+    assert not jobs.wait(conflicts_without_job(jobs.fleet))
+    assert jobs.audit().clean
+
+
+@extended
+def test_jobs_that_are_submitted_together_carry_a_goal_once(repo, jobs):
+    jobs.run("sign bob")
+    sign(repo)
+    submitted = [jobs.submit(jobs.spec(f"write {name}")) for name in "ab"]
+    ended = [jobs.wait(jobs.memory.end_of(job_id)) for job_id in submitted]
+    for job in ended:
+        assert result_of(repo, job)["list"] == "names: ann bob\n"
+    assert len(jobs.rounds) == 4
+
+
+@extended
+def test_a_commit_on_the_result_branch_is_carried_too(repo, jobs):
+    first = jobs.run("write a")
+    git(repo, "switch", "--quiet", first.published.branch)
+    commit(repo, {"a": b"polished\n"}, "Polish")
+    git(repo, "switch", "--quiet", "main")
+    amend(repo)
+    assert result_of(repo, jobs.update(first))["a"] == "polished\n"
+    assert len(jobs.rounds) == 1

@@ -1,0 +1,148 @@
+"""Jobs of goals with a real check and real git, on a fleet in memory that stands still between calls."""
+
+import asyncio
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AsyncExitStack, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from codeconvoy.orchestrator.actions.submit import write_submission
+from codeconvoy.orchestrator.actions.tell import tell
+from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet
+
+ROLE = "coder"
+Files = dict[str, str]
+Script = Callable[[Task, Files], Mapping[str, str]]
+"""Takes a task and the files of the newest snapshot, and returns the files that it writes."""
+
+
+@dataclass
+class _Coder:
+    """Stands for a coding agent. Each of its rounds would be a model call."""
+
+    script: Script
+    handlers: Any
+    rounds: list[Task]
+
+    async def execute(self, task: Task) -> Proposed:
+        workspaces = self.handlers.workspaces
+        number = (await workspaces.snapshot(task.workspace, (), task.after)).number
+        tree = await Snapshots(self.handlers.files).read(task.workspace, number)
+        files = {path: tree.contents.read(entry.blob).decode() for path, entry in tree.files.items()}
+        self.rounds.append(task)
+        edits = []
+        for path, text in self.script(task, files).items():
+            versions, base = await workspaces.versions(task.workspace, path), tree.files.get(path)
+            offset = next((one.offset for one in reversed(versions) if one.entry == base), IN_GIT)
+            result = Entry(blob=blob_id(text.encode()))
+            edits.append(Edit(path=path, base=base, result=result, found_at=offset, content=text.encode()))
+        title = task.messages[-1].text if task.messages else task.goal
+        return Proposed(
+            snapshot=number,
+            began=number,
+            edits=tuple(edits),
+            terms=task.terms,
+            result=Worked(delivered=task.last_message),
+            role=task.role,
+            summary=title,
+            message=title,
+        )
+
+    async def close(self) -> None:
+        pass
+
+
+@dataclass
+class _GoalFleet(MemoryFleet):
+    rounds: list[Task] = field(default_factory=list)
+
+    @property
+    def roles(self) -> Mapping[str, Role]:
+        return {ROLE: Role(ROLE, RoleKind.EDIT, ROLE, CODING_AGENT)}
+
+    def _handler(self, role: str):
+        if role != ROLE:
+            return super()._handler(role)
+        handlers = self.handlers(f"{role}/1")
+        return handlers.for_executor(_Coder(self.agents[role], handlers, self.rounds))
+
+
+class GoalJobs:
+    """Does what a user's commands do, and waits for the end of their jobs."""
+
+    def __init__(self, repo: Path, script: Script, check: str, runner: asyncio.Runner) -> None:
+        self.repo = repo
+        self.check = check
+        self.wait = runner.run
+        self.memory = _GoalFleet({ROLE: script}, repo.parent / "cache")
+        self.fleet = self.memory.connect()
+        self.rounds = self.memory.rounds
+        """The tasks for which the agent has run."""
+        self._submitted = 0
+
+    def submit(self, spec: JobSpec) -> str:
+        self._submitted += 1
+        return self.wait(write_submission(self.fleet, spec, f"job-{self._submitted}"))
+
+    def finish(self, spec: JobSpec) -> JobState:
+        return self.wait(self.memory.end_of(self.submit(spec)))
+
+    def spec(self, *goals: str, **fields: Any) -> JobSpec:
+        tasks = tuple(TaskSpec(role=ROLE, goal=goal) for goal in goals)
+        pipeline = Pipeline(generate=(), review=(), test=())
+        fields = {"check": self.check, "preflight": False, "fresh_check": False, **fields}
+        return JobSpec(repository=str(self.repo), tasks=tasks, pipeline=pipeline, **fields)
+
+    def run(self, *goals: str, **fields: Any) -> JobState:
+        return self.finish(self.spec(*goals, **fields))
+
+    def tell(self, goal_id: str, text: str) -> JobState:
+        return self.finish(self.wait(tell(self.fleet, goal_id, text)).successor)
+
+    def update(self, job: JobState) -> JobState | None:
+        """Return the job that has updated a result; None if it was up to date."""
+        from codeconvoy.orchestrator.actions.update import update  # the other methods work on older commits
+
+        successor = self.wait(update(self.fleet, job)).successor
+        return None if successor is None else self.finish(successor)
+
+    def undo(self, wanted: str) -> None:
+        job, state = self.wait(find_job_or_task(self.fleet.jobs(), wanted))
+        self.wait(undo(self.fleet, job, (), state))
+
+    def audit(self):
+        memory = self.memory
+        self.wait(memory.settle())
+        sources = Sources(memory.bus, CODEC, memory.topics, memory.store, memory.workspaces(), memory.cache)
+        return self.wait(audit(sources))
+
+
+def goal_ids(job: JobState) -> dict[str, str]:
+    """Return the ids of a job's new goals, by their texts."""
+    tasks = (state.task for state in job.tasks.values() if state.unit and not state.task.continues)
+    return {task.goal: task.task_id for task in tasks}
+
+
+@contextmanager
+def goal_jobs(repo: Path, script: Script, check: str) -> Iterator[GoalJobs]:
+    with asyncio.Runner() as runner:
+        jobs = GoalJobs(repo, script, check, runner)
+        stack = AsyncExitStack()
+        runner.run(stack.enter_async_context(jobs.memory.running(services=(RUNNER_ROLE,))))
+        try:
+            yield jobs
+        finally:
+            runner.run(stack.aclose())

@@ -1,0 +1,56 @@
+"""Describes the commits that a branch has gained: for the author of older work, and for the job's user."""
+
+from collections.abc import Collection, Sequence
+from itertools import islice
+
+import pygit2
+
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.git.base_branches import find_base_branches
+from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.git.trailers import one_line, text_of
+from codeconvoy.workers.git.trees import changed_paths
+
+_SEARCHED = 200
+_SHOWN = 8
+_MESSAGE_CHARS = 600
+_NAMED_FILES = 5
+
+
+def describe_new_commits(
+    repo: pygit2.Repository, ref: str, tip: str, known: Sequence[str], paths: Collection[str]
+) -> str:
+    """Tell an author of the commits that `known` lack. Those that have edited its `paths` come first."""
+    recent = islice(walk(repo, tip, [commit for commit in known if commit in repo]), _SEARCHED)
+    edits = [(commit, changed_paths(commit)) for commit in recent if len(commit.parent_ids) <= 1]
+    edits.sort(key=lambda edit: edit[1].isdisjoint(paths))
+    request = (
+        f"Adapt your work to the user's branch {ref}, which has changed since. Keep the intent of both: "
+        "don't undo the user's changes."
+    )
+    if not edits:
+        return f"{request} It was reset to {tip[:12]}, so it lacks commits that your work builds on."
+    entries = [_entry(commit, edited) for commit, edited in edits[:_SHOWN]]
+    more = ["… and more: see `git log`"] if edits[_SHOWN:] else []
+    return "\n".join((f"{request} Its new commits:", *entries, *more))
+
+
+def _entry(commit: pygit2.Commit, paths: Collection[str]) -> str:
+    subject, _, body = text_of(commit).partition("\n")
+    files = one_line(first_names(sorted(paths), _NAMED_FILES), _MESSAGE_CHARS)
+    heading = f"* {str(commit.id)[:12]} {one_line(subject, _MESSAGE_CHARS)} ({files})"
+    return f"{heading}\n  {one_line(body, _MESSAGE_CHARS)}".rstrip()
+
+
+def describe_behind(source: Source, ref: str) -> str:
+    """Return a sentence if the job's commit is behind the upstream of its branch. Nothing is fetched."""
+    branches = find_base_branches(source, ref)
+    if not branches.upstream:
+        return ""
+    _, behind = source.repo.ahead_behind(source.commit, branches.tips[branches.upstream])
+    if not behind:
+        return ""
+    upstream = branches.upstream.removeprefix("refs/remotes/").removeprefix("refs/heads/")
+    commits = "1 commit" if behind == 1 else f"{behind:,} commits"
+    return f"{ref} is {commits} behind {upstream}. To build on that: git pull, then convoy update"

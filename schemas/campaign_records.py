@@ -40,6 +40,8 @@ class Quota(_Record, frozen=True, kw_only=True):
     """The task was sent back with the problems that its fix reveals, and is not sent back for that again."""
     is_groundwork: bool = False
     """The change may configure the finder, and the count may rise."""
+    earlier_lists: tuple[int, ...] = ()
+    """The latest values of `Found.digest`. The change must not bring one of these lists back."""
 
 
 class ShareAttempt(_Record, frozen=True, kw_only=True):

@@ -8,6 +8,8 @@ import msgspec
 MAX_PROBLEM_CHARS = 300
 """Length of a problem's text, and of its detail."""
 MAX_NOTES_CHARS = 3_000
+FAILED = "failed"
+"""The detail of a failing test whose runner gives no reason."""
 
 _MOVING = re.compile(r"(?<=\bline )\d+|(?<=\.\w)(?::\d+)+|(?<=\.\w\w)(?::\d+)+|\b0x[0-9a-f]{8,}")
 """Line numbers and addresses inside a message, which change although the problem stays."""
@@ -23,7 +25,7 @@ class Problem(msgspec.Struct, frozen=True):
     text: str = ""
     """The finder's message, or the name of a failing test. Empty for a bare path."""
     detail: str = ""
-    """Further words that may differ between two runs, such as the reason why a test fails."""
+    """The reason why a test fails, which may differ between two runs. Empty for any other problem."""
     column: int = 0
     """0 if the finder names none."""
     notes: str = ""
@@ -35,9 +37,13 @@ class Problem(msgspec.Struct, frozen=True):
         return self.path, _MOVING.sub("", self.text)
 
     @property
+    def is_test(self) -> bool:
+        return bool(self.detail)
+
+    @property
     def is_about_line(self) -> bool:
         """False for a whole file, and for a failing test, whose line is only where it begins."""
-        return bool(self.line) and not self.detail
+        return bool(self.line) and not self.is_test
 
     @property
     def diagnostic(self) -> str:

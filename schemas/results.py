@@ -244,6 +244,10 @@ class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """The number of problems that users have accepted. `count` leaves them out."""
     has_groundwork: bool = False
     """The snapshot holds `FindWork.groundwork`."""
+    digest: int = 0
+    """The same for equal lists of problems; 0 in old logs."""
+    has_failed: bool = False
+    """The finder's exit status was not 0. False in old logs."""
 
 
 Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published | Asked | Found

@@ -215,7 +215,7 @@ class Step:
         spec, goal = self.spec, goal or self.spec.goal
         linked = self.job.imported.protected if self.job.imported else ()
         accepted = (f"/{ACCEPTED_FILE}",) if self.job.switches.guides_campaign else ()
-        quota = quota_of(spec, claims, is_groundwork=is_groundwork)
+        quota = quota_of(spec, claims, is_groundwork=is_groundwork, earlier_lists=self.job.campaign.lists)
         terms = Terms(
             consistency=spec.consistency,
             strategies=spec.strategies,

@@ -52,4 +52,9 @@ def why_accepted_may_hide(spec: JobSpec, campaign: Campaign) -> str:
         return "the finder stops early at an accepted problem, and may hide others. Let it run to its end"
     if campaign.accepted and "&&" in _CHANGE_OF_FOLDER.sub("", spec.until):
         return "an accepted problem may keep the command after `&&` from running. Join them with `;`"
+    if campaign.accepted and campaign.has_finder_failed:
+        return (
+            "the finder lists only accepted problems, but fails, so it may have stopped before its end. "
+            "Make it run every tool and exit with 0, as in `ruff check; mypy || true`"
+        )
     return ""

@@ -21,13 +21,23 @@ def finder_of(spec: JobSpec) -> Finder:
     )
 
 
-def quota_of(spec: JobSpec, claims: tuple[int, ...] = (), *, is_groundwork: bool = False) -> Quota | None:
+def quota_of(
+    spec: JobSpec,
+    claims: tuple[int, ...] = (),
+    *,
+    is_groundwork: bool = False,
+    earlier_lists: tuple[int, ...] = (),
+) -> Quota | None:
     """Return what a job's finder requires of a change; None if the job has none."""
     finder = finder_of(spec)
     if not finder.command:
         return None
     return Quota(
-        finder=finder, claims=claims, forbids_silencing=spec.forbid_silencing, is_groundwork=is_groundwork
+        finder=finder,
+        claims=claims,
+        forbids_silencing=spec.forbid_silencing,
+        is_groundwork=is_groundwork,
+        earlier_lists=earlier_lists,
     )
 
 

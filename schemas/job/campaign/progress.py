@@ -118,6 +118,10 @@ class Campaign(Part, frozen=True, kw_only=True):
     """The number of problems that the latest count leaves out, because users have accepted them."""
     stops_early: bool = False
     """The finder has stopped early in that count, perhaps at one of those."""
+    has_finder_failed: bool = False
+    """The finder's exit status in that count was not 0."""
+    lists: tuple[int, ...] = ()
+    """See `Quota.earlier_lists`."""
 
     @property
     def start(self) -> int:

@@ -44,6 +44,7 @@ MAX_KEYS = 20_000
 IDLE_TASKS = 20
 """Tasks that may end without progress, besides two for each agent."""
 REMEMBERED_STOPS = 100
+REMEMBERED_LISTS = 100
 MIN_ATTEMPTS, MAX_ATTEMPTS = 2, 3
 """Tasks that may fail on one problem. Within these bounds, each of the campaign's roles gets a turn."""
 CAUSE_SECONDS = 55
@@ -149,6 +150,8 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             ended_at_fall=campaign.seen_ended if has_advanced or is_new_stop else campaign.ended_at_fall,
             trend=trend,
             stops=(campaign.stops + (found.stop,) * is_new_stop)[-REMEMBERED_STOPS:],
+            has_finder_failed=found.has_failed,
+            lists=_with_list(campaign.lists, found.digest),
         )
     )
     if step.job.ends_as is None and not why_stopped(step.spec, step.job.campaign):
@@ -156,6 +159,10 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             _start_groundwork(step, found)
         for share in found.shares[: work.demand.tasks]:
             _start_task(step, share)
+
+
+def _with_list(lists: tuple[int, ...], digest: int) -> tuple[int, ...]:
+    return (*lists, digest)[-REMEMBERED_LISTS:] if digest and digest not in lists else lists
 
 
 def why_stopped(spec: JobSpec, campaign: Campaign) -> str:
@@ -282,7 +289,8 @@ def without_claims(state: TaskState) -> TaskState:
     """Return a task that owes no fix if a user continues it: its problems are gone, or belong to others."""
     if (quota := (terms := state.task.terms).quota) is None:
         return state
-    return replace(state, task=replace(state.task, terms=replace(terms, quota=replace(quota, claims=()))))
+    quota = replace(quota, claims=(), earlier_lists=())
+    return replace(state, task=replace(state.task, terms=replace(terms, quota=quota)))
 
 
 def _running_time(step: Step) -> int:

@@ -38,6 +38,8 @@ class CampaignWorld(JobWorld):
     """The finder stops after so many problems."""
     allows_rise = True
     accepted = 0
+    has_failed = False
+    """The finder exits with a failure."""
     keeps_groundwork = True
     """The groundwork that an earlier job has landed is still on the branch."""
 
@@ -75,7 +77,12 @@ class CampaignWorld(JobWorld):
         listed = census_of(self.problems[: self.limit], is_partial=bool(self.limit and self.problems))
         found = answer_demand(listed, work.demand, self.changes)
         is_there = self.keeps_groundwork and work.groundwork is not None and work.groundwork.until > 0
-        self.answer(task, result=replace(found, accepted=self.accepted, has_groundwork=is_there))
+        self.answer(
+            task,
+            result=replace(
+                found, accepted=self.accepted, has_failed=self.has_failed, has_groundwork=is_there
+            ),
+        )
 
     def serve(self) -> None:
         """Answer all tasks but those of agents."""

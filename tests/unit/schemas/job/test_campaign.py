@@ -388,7 +388,8 @@ def test_a_pilot_that_leaves_nothing_waits_for_nobody():
     world.ended(JobStatus.SUCCEEDED)
 
 
-def test_what_a_fact_stores_does_not_grow_with_the_finished_tasks():
+def test_what_a_fact_stores_does_not_grow_with_the_finished_tasks(monkeypatch):
+    monkeypatch.setattr("codeconvoy.schemas.job.campaign.tasks.REMEMBERED_LISTS", 5)
     world, sizes = CampaignWorld(problems_in(130, 20), parallel=2), []
     world._check_counters = lambda: None
 

@@ -11,7 +11,7 @@ from codeconvoy.schemas.job_facts import Heartbeat, JobStatus
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.protection import protected_paths
-from tests.support.worlds.campaign_world import CampaignWorld, problems_in
+from tests.support.worlds.campaign_world import CampaignWorld, census_of, problems_in
 
 EQUAL = [Problem(f"m{number:02}.py", 1, "no module x") for number in range(60)]
 
@@ -163,3 +163,20 @@ def test_accepted_problems_are_counted_apart_and_must_hide_no_others(until, stat
     world.accepted = 3
     world.play(world.fixes)
     world.ended(status, reason)
+
+
+def test_a_finder_that_fails_is_not_at_zero_because_its_problems_are_accepted():
+    world = CampaignWorld(problems_in(1, 1), until="sh lint.sh")
+    world.accepted = 1
+    world.has_failed = True
+    world.play(world.fixes)
+    world.ended(JobStatus.PARTIAL, "may have stopped before its end")
+
+
+def test_a_task_is_judged_by_the_lists_that_its_campaign_has_had():
+    world = CampaignWorld(problems_in(1, 2), parallel=1)
+    first = census_of(world.problems).digest
+    world.serve()
+    world.fixes(world.agents[0], world.problems[:1])
+    world.serve()
+    assert world.agents[0].terms.quota.earlier_lists == (first, census_of(world.problems).digest)

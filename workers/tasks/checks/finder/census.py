@@ -33,7 +33,11 @@ class Census:
         self.accepted = accepted
         """The number of problems that users have accepted, and that the listing therefore lacks."""
         self.is_partial, self.may_be_chain = listing.is_partial, listing.may_be_chain
-        self.command, self.own_total, self.unfiltered = listing.command, listing.own_total, listing.unfiltered
+        self.command = listing.command
+        self.own_total = listing.own_total
+        self.has_failed = listing.has_failed
+        tests = (" ".join(problem.identity) for problem in listing.problems if problem.is_test)
+        self.failed_tests = frozenset((*tests, *listing.failed_tests))
         self.problems: list[Counted] = []
         """The problems, sorted by path and line."""
         self.counts = Counter[int]()

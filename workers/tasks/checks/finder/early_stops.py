@@ -8,13 +8,13 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable
 
 from codeconvoy.schemas.errors import UnreadableFinder
-from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.merge.duplicate_names import format_of
 from codeconvoy.workers.merge.structural.languages import SYNTAXES
 from codeconvoy.workers.merge.structural.syntax import parse
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 from codeconvoy.workers.tasks.checks.finder.census import Census
+from codeconvoy.workers.tasks.checks.finder.shell import has_pipe
 
 Count = Callable[[SnapshotTree], Awaitable[Census | UnreadableFinder]]
 
@@ -22,19 +22,10 @@ _SYNTAX_ERROR = b"\n)(}{\n"
 
 
 def needs_proof(before: Census, after: Census, changed: Collection[str]) -> bool:
-    """Return whether a change leaves no problem, or removes some from files that it does not touch."""
+    """Return whether problems may be gone only because the finder does not show a new syntax error."""
     gone = _identities(before) - _identities(after)
-    return bool(gone) and (not after.problems or any(path not in changed for path, _ in gone))
-
-
-def filtered_stops(before: Census, after: Census, changed: Collection[str]) -> list[Problem]:
-    """Return the new problems of a pipe's tool, if these have taken the place of all in other files."""
-    if all(problem.path in changed for problem in before.unfiltered) or any(
-        problem.path not in changed for problem in after.unfiltered
-    ):
-        return []
-    known = {problem.identity for problem in (*before.unfiltered, *_listed(after))}
-    return [problem for problem in after.unfiltered if problem.identity not in known]
+    reaches_others = any(path not in changed for path, _ in gone)
+    return bool(gone) and (reaches_others or not after.problems or has_pipe(after.command))
 
 
 def has_parser(path: str) -> bool:
@@ -73,9 +64,5 @@ def _parses(tree: SnapshotTree, path: str) -> bool:
     return True
 
 
-def _listed(census: Census) -> Iterable[Problem]:
-    return (listed.problem for listed in census.problems)
-
-
 def _identities(census: Census) -> Counter[tuple[str, str]]:
-    return Counter(problem.identity for problem in (*_listed(census), *census.unfiltered))
+    return Counter(listed.problem.identity for listed in census.problems)

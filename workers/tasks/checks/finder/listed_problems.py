@@ -8,29 +8,25 @@ import posixpath
 import re
 import shlex
 from collections.abc import Collection, Container, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import pairwise
 from textwrap import dedent
-
-from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 from codeconvoy.schemas.problems import MAX_NOTES_CHARS, MAX_PROBLEM_CHARS, Problem
-from codeconvoy.workers.tasks.checks.finder.pipes import BROKEN_PIPE, PipeStage, without_quotes
-from codeconvoy.workers.tasks.checks.finder.printed_paths import FILE_NAME, PrintedPaths, Resolve
+from codeconvoy.workers.tasks.checks.commands.causes import find_failed_tests
+from codeconvoy.workers.tasks.checks.finder.printed_paths import PrintedPaths, Resolve
 from codeconvoy.workers.tasks.checks.finder.pytest_output import pytest_span
 from codeconvoy.workers.tasks.checks.finder.report_formats import read_report
 from codeconvoy.workers.tasks.checks.finder.sections import Section, joined, split_output
+from codeconvoy.workers.tasks.checks.finder.shell import has_pipe, without_quotes
 from codeconvoy.workers.tasks.checks.finder.text_formats import read_text
 from codeconvoy.workers.tasks.checks.finder.totals import printed_total
 
 _FIRST_SHELL_STATUS = 124
 """A status of at least this means a timeout, a program that could not start, or a signal."""
-_NOT_STARTED = (126, 127)
-_TERMINATED = 143
-_FILTERED = "The finder's filter drops this problem, but it keeps the tool from checking everything."
+_BROKEN_PIPE = 141
+"""The status of a command whose reader has not taken all of its output."""
 _REWRITTEN = "the finder rewrites this file; run it, and keep what it writes"
 _FORMATS = "Make it print 'path:line: text', paths, SARIF or JUnit, and nothing if no problem is left"
 _NO_MATCH = (1, 123)
@@ -44,10 +40,16 @@ _TASK_RUNNER = re.compile(
 """These print much, but pass on the failure of what they run."""
 _CHAIN = re.compile(r"&&|^(?:\./|(?:ba)?sh )|\.sh\b")
 _ENTER_FOLDER = re.compile(r"\bcd \S+ *&& *")
-_WRITES_FILE = re.compile(r">(?!>|\s*/dev/null)|\s(?:-o|--output(?:-file)?)[ =]")
-_LAST_FILTER = re.compile(r"(?:^|\|)\s*(?:git grep|[ef]?grep|rg|[gm]?awk|sed|sort|cut|jq)\s[^|]*$")
+_HIGH_STATUS_TOOL = re.compile(r"\b(?:tsc|pylint|cargo|make|npm|pnpm|yarn|turbo|xargs|yes)\b")
+"""Most tools report problems with status 1, and give up with a higher one. These may report with any."""
+_HARMLESS_LOG = re.compile(
+    r"^(?:\W*(?:npm )?(?:warn|notice)|\w*make\S*: \*\*\* \[).*", re.IGNORECASE | re.MULTILINE
+)
+_OWN_PIPE = (
+    "If that is how its tool reports the problems that the filter drops, write `(TOOL 2>&1 || true) | …`"
+)
 _CUT_OFF = re.compile(r"\|\s*(?:head|tail)\b")
-_CONFIGURATION = re.compile(r"(?:\.(?:ini|cfg)|pyproject\.toml|Cargo\.toml|go\.mod|tsconfig[\w.]*\.json)$")
+_FILTER_AFTER_CUT = re.compile(r"\|\s*(?:head|tail)\b(?!\s*-n\s*\+)[^|;&]*\|\s*(?:[ef]?grep|rg|awk|sed)\b")
 _PLACE = re.compile(
     r"""(?<![^\s"'=(\[,:])([^\s"'=(\[,:]+)(?::\d+\b(?!.*\b(?:note|information): )|\(\d+,\d+\)|",)"""
 )
@@ -67,12 +69,6 @@ _CRASH = re.compile(
 _FAILURE = re.compile(
     r"^(?:\S+: )?(?:error|usage|npm (?:error|ERR!)|No Python files found)\b.*", re.IGNORECASE | re.MULTILINE
 )
-_RUNNER_LOG = re.compile(
-    r"^(?:npm \w|Error: ERR_PNPM_RECURSIVE|\W*\"pnpm recursive|\W*ELIFECYCLE|\$ |\w*make\S*: \*\*\*"
-    r"|(?:\S+#\S+:)? +(?:ERROR|WARNING)  ).*",
-    re.MULTILINE,
-)
-"""A task runner only repeats the status of its tool."""
 _COUNTED_FAILURES = re.compile(
     r"\b[1-9]\d* (?:errors?|problems?|issues?|failed|failures?|findings?|violations?)\b", re.IGNORECASE
 )
@@ -85,13 +81,12 @@ _SUCCESS = re.compile(
 _STOPPED_EARLY = re.compile(
     r"\(errors prevented further checking\)$|^!+ (?:Interrupted|stopping after)|^error: could not compile "
     r"|^vet: |: too many errors$|^compilation terminated|too many errors emitted"
-    r"|ERR_PNPM_RECURSIVE_\w+_FIRST_FAIL",
+    r"|ERR_PNPM_RECURSIVE_\w+_FIRST_FAIL|\[build failed\]$|^error: test failed, to rerun",
     re.MULTILINE,
 )
-_SKIPS_FILE = re.compile(r"(?:error )?Parsing error|invalid-syntax|E999 |E0001: ")
-"""The syntax errors of tools that still check all other files."""
 _SYNTAX_ERROR = re.compile(
-    rf"{_SKIPS_FILE.pattern}|error TS1[01]\d\d: .*(?:expected|Unterminated|Invalid character)"
+    r"(?:error )?Parsing error|invalid-syntax|E999 |E0001: "
+    r"|error TS1[01]\d\d: .*(?:expected|Unterminated|Invalid character)"
     r"|error TS(?:143[4-9]|138[12]|1700[28]): "
     r"|pytest can't collect |error: .* \[syntax\]$"
     r"|error: (?:expected (?:one of|item|expression|identifier|`)|this file contains an unclosed delimiter"
@@ -115,9 +110,8 @@ class FinderRun:
     """The files of `named_reports` that the finder has written."""
     rewritten: Sequence[str] = ()
     """The files of the repository that it has changed in its copy."""
-    stages: Sequence[PipeStage] = ()
-    ignored: Sequence[tuple[str, int]] = ()
-    """Each command before `;` or `|| true`, with its highest status."""
+    pipes: Sequence[Sequence[int]] = ()
+    """The statuses of the commands of each pipe, as far as the shell has reported them."""
     packages: Mapping[str, str] = field(default_factory=dict)
     """The name of the npm package in each folder that has one."""
 
@@ -133,10 +127,12 @@ class ProblemList:
     """The finder may run several tools, of which the first with a problem hides the others."""
     own_total: int | None = None
     """The total that the finder has printed, if it differs from the number of problems."""
-    unfiltered: Sequence[Problem] = ()
-    """What the tools in its pipes have listed."""
     command: str = ""
     """Lists the problems again, from the top of the repository."""
+    has_failed: bool = False
+    """The finder's exit status was not 0."""
+    failed_tests: Collection[str] = ()
+    """The tests that its output names as failed. Some runners print their failures like diagnostics."""
 
 
 def is_syntax_error(problem: Problem) -> bool:
@@ -174,28 +170,25 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     total = printed_total(f"{stdout}\n{stderr}")
     own_total = None if total == len(problems) else total
 
-    tools = [_read_stage(stage, paths, stderr, has_result=bool(problems)) for stage in run.stages]
-    unfiltered = [problem for listed, _ in tools for problem in listed]
-    has_stopped = _has_stopped("\n".join((stdout, stderr, *(output for _, output in tools))))
-    problems += (stops := _filtered_stops(run, problems, unfiltered, has_stopped))
-    _require_no_ignored_failure(run, stderr, has_result=bool(problems or unfiltered))
-    if not problems and not (total and total == len(unfiltered) and _excludes(run)):
-        _require_whole_pipe(run, unfiltered, has_stopped)
-        stderr = _RUNNER_LOG.sub("", stderr) if unfiltered else stderr
-        _require_clean_run(run, sections if reported is None else [], stderr, paths)
-        if total:
-            raise UnreadableFinder(f"its own total is {total:,}, but it named no problem", _FORMATS)
+    has_stopped = _has_stopped(f"{stdout}\n{stderr}")
+    _require_no_crash_in_pipe(run, stderr)
     if not problems:
-        _require_no_broken_pipe(run)  # last, since a reader that has failed breaks its pipe too
+        _require_whole_pipe(run, stderr, has_stopped)
+        # The total of a tool also counts the problems that a filter drops.
+        if not (total and _excludes(run)) or _first_place(stdout, paths.resolver()):
+            _require_clean_run(run, sections if reported is None else [], stderr, paths)
+            if total:
+                raise UnreadableFinder(f"its own total is {total:,}, but it named no problem", _FORMATS)
     problems.sort(key=lambda problem: (problem.path, problem.line))
     command = _ENTER_FOLDER.sub("", without_quotes(run.command))
-    has_stopped = has_stopped or bool(stops or _CUT_OFF.search(command))
+    has_stopped = has_stopped or bool(_CUT_OFF.search(command))
     return ProblemList(
         problems,
         is_partial=bool(problems) and (has_stopped or any(map(is_syntax_error, problems))),
         may_be_chain=bool(_CHAIN.search(command) or _TASK_RUNNER.fullmatch(command)),
         own_total=own_total,
-        unfiltered=unfiltered,
+        has_failed=bool(run.status),
+        failed_tests=find_failed_tests(f"{stdout}\n{stderr}"),
         command=f"cd {shlex.quote(run.directory)}\n" * bool(run.directory) + run.command,
     )
 
@@ -230,87 +223,41 @@ def _has_stopped(output: str) -> bool:
 # Pipes ----------------------------------------------------------------------------------------------
 
 
-def _read_stage(
-    stage: PipeStage, paths: PrintedPaths, stderr: str, *, has_result: bool
-) -> tuple[list[Problem], str]:
-    """Return the problems and the text that a tool has written into a pipe, if they explain its status."""
-    is_search = bool(_SEARCH.search(without_quotes(stage.command)))
-    if stage.status == BROKEN_PIPE or (is_search and stage.status in (0, *_NO_MATCH)):
-        return [], ""
-    sections, resolve = split_output(stage.output, paths), _lenient(paths.resolver())
-    output, problems = joined(sections), _read_reports([_encode(stage.output)], resolve)
-    if problems is None:
-        _require_no_crash(_without_pytest(sections))
-        problems = []
-        for folder, lines in sections:
-            with suppress(UnreadableFinder):  # the next stage may make it readable
-                problems += read_text(lines, _lenient(paths.resolver(folder)))
-    if has_result:
-        is_explained = not stage.status or bool(output.strip() or stderr.strip())
-    elif stage.status:
-        # Beyond 1, some tools report problems (tsc, pylint), and others that they have given up.
-        has_given_up = stage.status > 1 and bool(_RUNNER_LOG.sub("", stderr).strip())
-        is_explained = not has_given_up and bool(problems or _first_place(output, paths.resolver()))
-    else:
-        is_explained = bool(problems) or not _FAILURE.search(_without_pytest(sections))
-    if not is_explained or stage.status >= _FIRST_SHELL_STATUS:
-        ending = f"failed with status {stage.status}" if stage.status else "reported a failure"
-        raise UnreadableFinder(f"`{stage.command[:200]}` in its pipe {ending}{_quote(stderr, output)}")
-    return [_shorten(problem) for problem in problems if problem.text], output
+def _require_no_crash_in_pipe(run: FinderRun, stderr: str) -> None:
+    for statuses in run.pipes:
+        if any(status >= _FIRST_SHELL_STATUS and status != _BROKEN_PIPE for status in statuses):
+            raise UnreadableFinder(_describe_pipe(statuses, stderr))
 
 
-def _lenient(resolve: Resolve) -> Resolve:
-    """A filter may be there to drop the problems of files that can't be resolved."""
+def _require_whole_pipe(run: FinderRun, stderr: str, has_stopped: bool) -> None:
+    """Refuse an empty list if a command of a pipe may have given up."""
+    command = without_quotes(run.command)
+    highest = max(_NO_MATCH) if _HIGH_STATUS_TOOL.search(command) else 1
+    has_complained = bool(_HARMLESS_LOG.sub("", stderr).strip())
+    for statuses in run.pipes:
+        *tools, last = statuses
+        is_broken = _BROKEN_PIPE in tools and last <= 1 and "yes" not in command.split()
+        if is_broken or (any(tools) and _FILTER_AFTER_CUT.search(command)):
+            raise UnreadableFinder("a command in its pipe cuts off its list", "Remove that from the pipe")
+        failures = [status for status in tools if status not in (0, _BROKEN_PIPE)]
+        if last not in (0, *_NO_MATCH) or (failures and (has_complained or max(failures) > highest)):
+            raise UnreadableFinder(_describe_pipe(statuses, stderr), _OWN_PIPE)
+    if has_stopped and has_pipe(run.command):
+        raise UnreadableFinder("a tool in its pipe has stopped early")
+    if not (run.status or run.stdout or run.reports) and _LAST_SEARCH.search(command):
+        raise UnreadableFinder("its last search has matched, but printed nothing", _FORMATS)
 
-    def resolve_or_keep(printed: str) -> str:
-        with suppress(UnreadableFinder):
-            return resolve(printed) or (printed if "/" in printed and FILE_NAME.fullmatch(printed) else "")
-        return printed
 
-    return resolve_or_keep
-
-
-def _filtered_stops(
-    run: FinderRun, problems: Sequence[Problem], unfiltered: Sequence[Problem], has_stopped: bool
-) -> list[Problem]:
-    """Return the problems that a filter has dropped, although they hide others."""
-    places = {(problem.path, problem.line) for problem in problems}
-    dropped = [problem for problem in unfiltered if (problem.path, problem.line) not in places]
-    stops = [
-        problem
-        for problem in dropped
-        if is_syntax_error(problem) and not (_excludes(run) and _SKIPS_FILE.match(problem.text))
-    ]
-    is_misconfigured = any(stage.status for stage in run.stages) and all(
-        _CONFIGURATION.search(problem.path) for problem in dropped
+def _describe_pipe(statuses: Sequence[int], stderr: str) -> str:
+    return (
+        f"the commands of its pipe ended with the statuses {' | '.join(map(str, statuses))}{_quote(stderr)}"
     )
-    if not problems and not stops and (has_stopped or is_misconfigured):
-        stops = dropped
-    unique = {(stop.path, stop.line, stop.column, stop.text): stop for stop in stops}
-    return [replace(stop, notes=f"{stop.notes}\n{_FILTERED}".lstrip("\n")) for stop in unique.values()]
 
 
 def _excludes(run: FinderRun) -> bool:
     """Return whether the last filter names what it drops, as `grep -v` does."""
     search = _LAST_SEARCH.search(without_quotes(run.command))
     return bool(search and _INVERTED.search(search[1]))
-
-
-def _require_whole_pipe(run: FinderRun, unfiltered: Sequence[Problem], has_stopped: bool) -> None:
-    if has_stopped and run.stages:
-        raise UnreadableFinder("a tool in its pipe has stopped early")
-    for before, stage in pairwise(run.stages):
-        if unfiltered and _CUT_OFF.match(f"|{stage.command}") and stage.output != before.output:
-            raise UnreadableFinder(f"`{stage.command[:200]}` cuts off its list", "Remove that from the pipe")
-    if not (run.status or run.stdout or run.reports) and _LAST_SEARCH.search(without_quotes(run.command)):
-        raise UnreadableFinder("its last search has matched, but printed nothing", _FORMATS)
-
-
-def _require_no_broken_pipe(run: FinderRun) -> None:
-    for stage in run.stages:
-        if stage.status == BROKEN_PIPE and stage.command != "yes":
-            reason = f"the command after `{stage.command[:200]}` cuts off its list"
-            raise UnreadableFinder(reason, "Remove that from the pipe")
 
 
 # Proof of an empty list -----------------------------------------------------------------------------
@@ -323,22 +270,11 @@ def _require_no_crash(output: str) -> None:
         )
 
 
-def _require_no_ignored_failure(run: FinderRun, stderr: str, *, has_result: bool) -> None:
-    """Status 1 may mean no match. What is sure to be a failure is refused before any agent is paid."""
-    for command, status in run.ignored:
-        words = _ENTER_FOLDER.sub("", without_quotes(command))
-        if status in (0, 1, BROKEN_PIPE, _TERMINATED) or (status in _NO_MATCH and _SEARCH.search(words)):
-            continue
-        is_of_filter = _LAST_FILTER.search(words) and "&&" not in words and "pipefail" not in run.command
-        if status in _NOT_STARTED or is_of_filter or not (has_result or _WRITES_FILE.search(words)):
-            raise UnreadableFinder(f"`{command[:200]}` in it failed with status {status}{_quote(stderr)}")
-
-
 def _require_clean_run(run: FinderRun, sections: list[Section], stderr: str, paths: PrintedPaths) -> None:
     stdout = joined(sections)
     is_search = run.status in _NO_MATCH and _SEARCH.search(without_quotes(run.command))
-    # The tools of a pipe have shown by their own statuses that what they logged is harmless.
-    if run.status and not (is_search and not stdout.strip() and (run.stages or not stderr.strip())):
+    # The commands of a pipe have shown by their own statuses that what they logged is harmless.
+    if run.status and not (is_search and not stdout.strip() and (run.pipes or not stderr.strip())):
         reason = f"it failed with status {run.status} and named no problem{_quote(stderr, stdout)}"
         is_silent = not (stdout + stderr).strip() or any(map(_SEARCH.search, stdout.split("\n")[-3:]))
         hint = ". If a search in it has found nothing, put `|| true` after that search"

@@ -5,7 +5,7 @@ from collections import defaultdict, deque
 from collections.abc import Sequence
 
 from codeconvoy.schemas.errors import UnreadableFinder
-from codeconvoy.schemas.problems import Problem
+from codeconvoy.schemas.problems import FAILED, Problem
 from codeconvoy.workers.tasks.checks.finder.printed_paths import Resolve
 
 _START = re.compile(r"=+ test session starts =+")
@@ -46,7 +46,7 @@ def failed_tests(lines: Sequence[str], resolve: Resolve) -> list[Problem]:
         same_title = tracebacks[f"{test or path}{subtest}".replace("::", ".")]
         text = test + subtest if test else f"pytest can't collect {path}"
         notes = "\n".join(same_title.popleft()) if same_title else ""
-        problems.append(Problem(resolve(path), 0, text, failure["reason"] or "", notes=notes))
+        problems.append(Problem(resolve(path), 0, text, failure["reason"] or FAILED, notes=notes))
     has_failed = re.search(r"\d (?:subtests )?(?:failed|error)", lines[-1]) or any(
         _PROGRESS.fullmatch(line) and re.search("[FE]", line) for line in lines
     )

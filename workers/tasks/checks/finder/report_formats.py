@@ -9,7 +9,7 @@ import msgspec
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import InvalidReport, UnreadableFinder
-from codeconvoy.schemas.problems import Problem
+from codeconvoy.schemas.problems import FAILED, Problem
 from codeconvoy.workers.tasks.checks.commands.junit import FailedCase, parse_failures
 from codeconvoy.workers.tasks.checks.finder.printed_paths import Resolve, require_file
 
@@ -178,7 +178,7 @@ def _failed_case(case: FailedCase, resolve: Resolve) -> Problem:
     else:
         with suppress(UnreadableFinder):  # the name of a test identifies it, also if its file is ambiguous
             path = next(filter(None, map(resolve, _possible_files(case))), "")
-    return Problem(path, case.line, str(test), case.message, notes=notes)
+    return Problem(path, case.line, str(test), case.message or FAILED, notes=notes)
 
 
 def _possible_files(case: FailedCase) -> Iterator[str]:

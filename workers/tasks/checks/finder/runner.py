@@ -3,7 +3,6 @@
 import asyncio
 import os
 import posixpath
-import re
 from collections.abc import Hashable
 from dataclasses import dataclass, field, replace
 from typing import Protocol
@@ -27,8 +26,15 @@ from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, named_reports, read_listing
-from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage, TracedCommand, trace_pipes
 from codeconvoy.workers.tasks.checks.finder.rewritten import rewritten_files
+from codeconvoy.workers.tasks.checks.finder.shell import (
+    FOLDER,
+    STATUSES,
+    STDERR,
+    STDOUT,
+    read_statuses,
+    shell_script,
+)
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 MAX_OUTPUT_BYTES = 256 * 1024**2
@@ -38,9 +44,6 @@ REMEMBERED_PROBLEMS, PROBLEMS_PER_TREE = 3 * MAX_PROBLEMS, 20_000
 """The size of the memory, and what each tree counts at least."""
 _MAX_MANIFEST_BYTES = 1024**2
 _NARROW = "Narrow the finder to some folders or rules, and run one campaign after the other"
-_STDOUT, _STDERR, _FOLDER, _PIPE = ".finder-stdout", ".finder-stderr", ".finder-folder", ".finder-pipe"
-_REDIRECTION = f"convoy_pipe=~/{_PIPE}; pwd -P >~/{_FOLDER}; exec >>~/{_STDOUT} 2>>~/{_STDERR}"
-"""The sandbox joins both streams and keeps only their end, so the whole of each goes to a file."""
 
 
 class Finders(Protocol):
@@ -49,7 +52,9 @@ class Finders(Protocol):
     async def count(
         self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, *, is_fresh: bool = False
     ) -> Census:
-        """Return the problems of a tree. Unless `is_fresh`, an earlier run on the same files may answer.
+        """Return the problems of a tree.
+
+        With `is_fresh` the finder runs from scratch. Otherwise an earlier run on the same files may answer.
 
         Raises:
             UnreadableFinder: the problems are unknown.
@@ -64,8 +69,7 @@ class SandboxFinders(Finders):
     def __init__(self, preparations: Preparations) -> None:
         self._preparations = preparations
         self._known = LRUCache[Hashable, Census](
-            REMEMBERED_PROBLEMS,
-            getsizeof=lambda census: max(len(census) + len(census.unfiltered), PROBLEMS_PER_TREE),
+            REMEMBERED_PROBLEMS, getsizeof=lambda census: max(len(census), PROBLEMS_PER_TREE)
         )
 
     @override
@@ -76,24 +80,27 @@ class SandboxFinders(Finders):
         if not is_fresh and (census := self._known.get(key)) is not None:
             log.note(f"[not run again: the finder has listed {len(census):,} problems in the same files]")
             return census
-        run = await self._run(finder, tree, seconds, log)
+        run = await self._run(finder, tree, seconds, log, is_fresh)
         log.note(last_lines(f"{run.stdout}{run.stderr}", MAX_LOGGED_CHARS).rstrip("\n"))
         census = self._known[key] = await asyncio.to_thread(_census_of, run, tree)
         return census
 
-    async def _run(self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog) -> FinderRun:
+    async def _run(
+        self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, is_fresh: bool
+    ) -> FinderRun:
         setup = CheckSetup(
             prepare=finder.prepare,
             prepare_inputs=finder.prepare_inputs,
             directory=finder.directory,
             services=finder.services,
         )
-        traced = trace_pipes(finder.command)
         reports = named_reports(finder.command, finder.directory, tree.files)
-        written = _WrittenFiles(tree, reports, traced)
+        written = _WrittenFiles(tree, reports)
         wait = seconds / WAIT_SHARE
-        commands = SnapshotCommands(self._preparations, setup, log, written.collect, max_core_wait=wait)
-        ended = await commands.run(f"{_REDIRECTION}\n{traced.line}", tree, seconds)
+        commands = SnapshotCommands(
+            self._preparations, setup, log, written.collect, is_fresh=is_fresh, max_core_wait=wait
+        )
+        ended = await commands.run(shell_script(finder.command), tree, seconds)
         if ended.failed_prerequisite is Prerequisite.SANDBOX:
             raise Unavailable("Sandbox", f"the finder can't run: {ended.output}", ended.remedy)
         if ended.failed_prerequisite is Prerequisite.SERVICE:
@@ -104,19 +111,18 @@ class SandboxFinders(Finders):
             raise UnreadableFinder(f"it was stopped after {seconds:.0f} s", "Raise task_deadline_seconds")
         if written.room < 0:
             raise UnreadableFinder(f"its output exceeds {MAX_OUTPUT_BYTES >> 20} MiB", _NARROW)
-        if not written.texts[_FOLDER]:  # the shell has not reached the command, or its files were removed
+        if not written.texts[FOLDER]:  # the shell has not reached the command, or its files were removed
             raise UnreadableFinder(f"its output is lost ({ended.output!r})")
         return FinderRun(
             command=finder.command,
             status=0 if ended.is_overruled else ended.exit_code,
-            stdout=written.texts[_STDOUT],
-            stderr=written.texts[_STDERR],
+            stdout=written.texts[STDOUT],
+            stderr=written.texts[STDERR],
             directory=finder.directory,
-            root=written.texts[_FOLDER].rstrip("\n").removesuffix(finder.directory).rstrip("/"),
+            root=written.texts[FOLDER].rstrip("\n").removesuffix(finder.directory).rstrip("/"),
             reports=written.reports,
             rewritten=written.rewritten,
-            stages=written.stages,
-            ignored=written.ignored,
+            pipes=read_statuses(written.texts[STATUSES]),
             packages=written.packages,
         )
 
@@ -127,12 +133,11 @@ class _WrittenFiles:
 
     tree: SnapshotTree
     report_paths: list[str]
-    traced: TracedCommand
-    texts: dict[str, str] = field(default_factory=lambda: dict.fromkeys((_FOLDER, _STDOUT, _STDERR), ""))
+    texts: dict[str, str] = field(
+        default_factory=lambda: dict.fromkeys((FOLDER, STDOUT, STDERR, STATUSES), "")
+    )
     reports: dict[str, bytes] = field(default_factory=dict)
     rewritten: list[str] = field(default_factory=list)
-    stages: list[PipeStage] = field(default_factory=list)
-    ignored: list[tuple[str, int]] = field(default_factory=list)
     packages: dict[str, str] = field(default_factory=dict)
     room: int = MAX_OUTPUT_BYTES
 
@@ -141,31 +146,25 @@ class _WrittenFiles:
 
     def _read_all(self, sandbox: Sandbox) -> None:
         with Directory(sandbox.home) as home, Directory(sandbox.checkout) as checkout:
-            self.texts = {name: self._read(home, name).decode(errors="replace") for name in self.texts}
-            self.reports = {
-                path: content for path in self.report_paths if (content := self._read(checkout, path))
+            # A message that names the path of the checkout must be the same problem in every run.
+            self.texts = {
+                name: sandbox.with_usual_paths(self._read(home, name)).decode(errors="replace")
+                for name in self.texts
             }
-            self.stages = [self._read_stage(home, *stage) for stage in enumerate(self.traced.stages)]
-            self.ignored = [
-                (command, self._read_status(home, f"{_PIPE}.ignored.{number}"))
-                for number, command in enumerate(self.traced.ignored)
-            ]
+            self.reports = {
+                path: sandbox.with_usual_paths(content)
+                for path in self.report_paths
+                if (content := self._read(checkout, path))
+            }
             self.packages = {
                 posixpath.dirname(path): _package_name(checkout.read(path, _MAX_MANIFEST_BYTES) or b"")
                 for path in self.tree.files
                 if path.endswith("/package.json")
             }
-            if self.texts[_FOLDER]:
+            if self.texts[FOLDER]:
                 with home.folder("") as folder:
-                    start = os.stat(_FOLDER, dir_fd=folder, follow_symlinks=False).st_mtime_ns
+                    start = os.stat(FOLDER, dir_fd=folder, follow_symlinks=False).st_mtime_ns
                 self.rewritten = list(rewritten_files(checkout, self.tree, start))
-
-    def _read_stage(self, home: Directory, number: int, command: str) -> PipeStage:
-        output = self._read(home, f"{_PIPE}.{number}").decode(errors="replace")
-        return PipeStage(command, self._read_status(home, f"{_PIPE}.{number}.status"), output)
-
-    def _read_status(self, home: Directory, name: str) -> int:
-        return max(map(int, re.findall(rb"\d{1,3}", self._read(home, name))), default=0)
 
     def _read(self, directory: Directory, path: str) -> bytes:
         content = directory.read(path, max(self.room, 0) + 1) or b""
@@ -186,7 +185,7 @@ def _package_name(manifest: bytes) -> str:
 
 def _census_of(run: FinderRun, tree: SnapshotTree) -> Census:
     listing = read_listing(run, tree.files)
-    if (count := max(len(listing.problems), len(listing.unfiltered))) > MAX_PROBLEMS:
+    if (count := len(listing.problems)) > MAX_PROBLEMS:
         reason = f"it lists {count:,} problems, more than {MAX_PROBLEMS:,}"
         raise UnreadableFinder(reason, _NARROW)
     entry = tree.files.get(ACCEPTED_FILE)

@@ -53,6 +53,8 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
         has_more=next(remaining, None) is not None,
         resisting=len(resisting),
         accepted=census.accepted,
+        digest=census.digest,
+        has_failed=census.has_failed,
         examples=tuple(
             LeftProblem(problem=problem, task_id=task_id)
             for problem, task_id in islice(chain(resisting, others), MAX_EXAMPLES)

@@ -1,8 +1,8 @@
 """Decides whether a campaign's changes are fixes. Pure.
 
-A change must remove more problems than it causes. It causes the new problems in the lines that it writes, and
-the tests that it breaks. A new problem in any other line was there before, and the change only reveals it:
-a true `-> str | None` shows which callers forget None. So the count may rise.
+A change must break no test, and remove more problems than it causes. It causes the new problems in the lines
+that it writes. A new problem in any other line was there before, and the change only reveals it: a true
+`-> str | None` shows which callers forget None. So the count may rise, but never back to an earlier list.
 """
 
 from collections import Counter
@@ -19,6 +19,10 @@ MAX_SHOWN = 30
 FEW_REVEALED = 10
 """So many new problems go to the agent whose fix has revealed them. More become new tasks."""
 _HIDES = "with this change the finder stops early, so it hides problems:"
+_RETURNS = (
+    "this change undoes an earlier fix: with it, the finder lists the same problems as before that fix. "
+    "Fix your problems without bringing these back:"
+)
 
 
 class ClaimedChange(NamedTuple):
@@ -32,6 +36,8 @@ class ClaimedChange(NamedTuple):
     knows_revealed: bool = False
     """See `Quota.knows_revealed`."""
     is_groundwork: bool = False
+    earlier_lists: Collection[int] = ()
+    """See `Quota.earlier_lists`."""
 
 
 class Miss(NamedTuple):
@@ -68,6 +74,14 @@ def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss |
         return None if is_useful else Miss("others have fixed its problems meanwhile", is_obsolete=True)
     if own and not any(listed.is_claimed(change.claims) for listed in fixed):
         return Miss("this change fixes none of its problems. The finder still lists:", own)
+    if _breaks_tests(before, after, len(fixed)):
+        return Miss(
+            "this change is no fix: tests fail with it that do not fail without it. The finder now lists:",
+            new,
+        )
+    # A change that only removes problems is no step of a circle, even if a person has brought them back.
+    if new and after.digest in change.earlier_lists:
+        return Miss(_RETURNS, new)
     # Without problems of its own a change may come after the campaign's end, when nobody would fix the rest.
     caused = _caused(after, new, change) if own else new
     if caused and len(caused) + bool(own) > len(fixed):
@@ -86,6 +100,12 @@ def _no_fix(removed: int, caused: Sequence[Problem]) -> Miss:
     return Miss(
         f"{reason}. Editing a line that is still listed does not count. The finder now lists:", caused
     )
+
+
+def _breaks_tests(before: Census, after: Census, gone: int) -> bool:
+    """Return whether a test newly fails, unless the finder did not get as far as that test before."""
+    was_stopped_by_linter = before.may_be_chain and gone == len(before) and not before.failed_tests
+    return bool(after.failed_tests - before.failed_tests) and not (before.is_partial or was_stopped_by_linter)
 
 
 def _new_syntax_errors(before: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:

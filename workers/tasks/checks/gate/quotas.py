@@ -116,10 +116,6 @@ class QuotaRule:
         paths = {path for item in stack.items[low:high] for path, _, _ in item.changed}
         if not await asyncio.to_thread(early_stops.needs_proof, before, after, paths):
             return None
-        if stops := early_stops.filtered_stops(before, after, paths):
-            return Miss(
-                "with this change the finder's tool lists only these problems, so it may stop at them:", stops
-            )
         if not (sources := [*filter(early_stops.has_parser, paths)]):
             return None
         old, new = await self._tree(stack, low), await self._tree(stack, high)
@@ -169,7 +165,11 @@ def _change_of(item: Stacked) -> ClaimedChange:
     quota, paths = item.proposed.terms.quota, {path for path, _, _ in item.changed}
     assert quota is not None, "only a campaign's change is judged"
     return ClaimedChange(
-        frozenset(quota.claims), paths, knows_revealed=quota.knows_revealed, is_groundwork=quota.is_groundwork
+        frozenset(quota.claims),
+        paths,
+        knows_revealed=quota.knows_revealed,
+        is_groundwork=quota.is_groundwork,
+        earlier_lists=quota.earlier_lists,
     )
 
 

@@ -9,26 +9,22 @@ from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
 from tests.support.worlds.preparing import Project
 
 
-def census(listed, dropped=""):
+def census(listed, command="lint"):
     """Each word is a problem: the name of its file, and its text."""
-    kept, others = ([Problem(word[0], 1, word[1:]) for word in words.split()] for words in (listed, dropped))
-    return Census(ProblemList(kept, unfiltered=kept + others))
+    return Census(ProblemList([Problem(word[0], 1, word[1:]) for word in listed.split()], command=command))
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "needs_proof", "stops"),
+    ("after", "command", "needs_proof"),
     [
-        (census("a1 b1"), census("b1", "a2"), False, []),
-        (census("a1 b1"), census(""), True, []),
-        (census("a1 b1", "a2"), census("", "a2"), True, []),
-        (census("a1 b1", "c2"), census("", "a3 c2"), True, []),
-        (census("a1 b1"), census("", "a3"), True, ["3"]),
-        (census("a1", "b2"), census("", "a3"), True, ["3"]),
+        ("b1 c1", "lint || true", False),
+        ("b1 c1", "lint | grep 1", True),
+        ("c1", "lint", True),
+        ("", "lint", True),
     ],
 )
-def test_only_a_common_cause_may_remove_the_problems_of_other_files(before, after, needs_proof, stops):
-    assert early_stops.needs_proof(before, after, {"a"}) == needs_proof
-    assert [problem.text for problem in early_stops.filtered_stops(before, after, {"a"})] == stops
+def test_a_fix_needs_proof_if_a_hidden_syntax_error_would_look_the_same(after, command, needs_proof):
+    assert early_stops.needs_proof(census("a1 b1 c1"), census(after, command), {"a"}) == needs_proof
 
 
 def test_only_new_syntax_errors_are_suspects(tmp_path):

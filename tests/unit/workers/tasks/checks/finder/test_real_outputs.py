@@ -6,7 +6,6 @@ from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.schemas.problems import MAX_NOTES_CHARS
 from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, read_listing
-from codeconvoy.workers.tasks.checks.finder.pipes import PipeStage
 from tests.support.samples.finder_outputs import OUTPUTS, read_recorded
 
 GCC = "lib/main.c:2:12 lib/main.c:4:7 lib/main.c:5:3 lib/main.c:5:3 lib/util.h:1:31"
@@ -118,9 +117,9 @@ def test_a_runner_that_stops_at_the_first_package_may_hide_problems():
 
 @pytest.mark.parametrize("name", ["pyright", "mypy", "pylint", "pytest-subtests", "npm", "pnpm", "turbo"])
 def test_a_filter_may_drop_all_that_a_tool_lists(name):
-    tool = PipeStage(*(OUTPUTS[name][key] for key in ("command", "status", "stdout")))
-    listing = read_recorded(name, command=f"{tool.command} | grep X9", status=1, stdout="", stages=[tool])
-    assert listing.problems == [] and len(listing.unfiltered) == len(read_recorded(name).problems)
+    command = f"({OUTPUTS[name]['command']}) 2>&1 | grep X9"
+    pipes = [(OUTPUTS[name]["status"], 1)]
+    assert read_recorded(name, command=command, status=1, stdout="", stderr="", pipes=pipes).problems == []
 
 
 def test_a_total_without_any_problem_is_refused():

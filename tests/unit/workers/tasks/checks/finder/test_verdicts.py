@@ -88,10 +88,35 @@ def test_only_a_few_revealed_problems_go_to_the_same_agent(revealed, is_offered)
     assert (miss.has_revealed and len(miss.problems) == revealed) if is_offered else miss is None
 
 
-@pytest.mark.parametrize("broken", [Problem("t.py", 0, "test_b"), Problem("t.py", 7, "test_b", "assert 0")])
-def test_a_test_that_a_change_breaks_is_not_revealed(broken):
-    after = Census(ProblemList([Problem("b", 1, "1"), broken]))
-    assert "is no fix" in judge_change(census("a1 b1"), after, change("a1", "a")).reason
+LINT = [Problem("a", 1, "1"), Problem("a", 2, "2")]
+OLD_TEST = Problem("t.py", 0, "test_a", "assert 0")
+NEW_TEST = Problem("t.py", 7, "test_b", "assert 0")
+
+
+@pytest.mark.parametrize(
+    ("before", "lands"),
+    [
+        (ProblemList(LINT), False),
+        (ProblemList([*LINT, OLD_TEST], may_be_chain=True), False),
+        (ProblemList(LINT, may_be_chain=True), True),  # as with `ruff check && pytest`
+        (ProblemList([*LINT, OLD_TEST], is_partial=True), True),  # as with `pytest -x`
+    ],
+)
+@pytest.mark.parametrize(
+    "after",
+    [ProblemList([NEW_TEST]), ProblemList([Problem("t_test.go", 7, "got 1")], failed_tests=["TestB"])],
+)
+def test_a_test_that_newly_fails_goes_back_unless_the_finder_never_got_to_it(before, after, lands):
+    claimed = ClaimedChange(frozenset(Census(before).counts), {"a"}, knows_revealed=True)
+    miss = judge_change(Census(before), Census(after), claimed)
+    assert miss is None if lands else "tests fail with it" in miss.reason
+
+
+def test_a_change_may_not_bring_back_an_earlier_list():
+    narrowing = change("b1", "a")._replace(earlier_lists=[census("a1").digest])
+    assert "undoes an earlier fix" in judge_change(census("b1 c1"), census("a1_"), narrowing).reason
+    assert judge_change(census("b1 c1"), census("a2_"), narrowing) is None
+    assert judge_change(census("a1 b1"), census("a1"), narrowing) is None
 
 
 @pytest.mark.parametrize(("count", "has_notes"), [(1, True), (10, False)])

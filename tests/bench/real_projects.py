@@ -70,7 +70,7 @@ PROJECTS: Mapping[str, Project] = {
         "cargo fetch -q --locked",
         "cargo test -q --locked",
         "echo '// A note.' >> src/utils.rs",
-        "sed -i 's/insufficient capacity/no room/' src/errors.rs",
+        "sed -i 's/self.len() == self.capacity()/false/' src/array_string.rs",
         "target\n",
     ),
     "java": Project(
@@ -90,13 +90,12 @@ PROJECTS: Mapping[str, Project] = {
         "target\n",
     ),
     "python": Project(
-        "boltons 24.1.0, by Mahmoud Hashemi (BSD-3-Clause)",
-        f"python3 -m pip download -q --no-deps --no-binary boltons boltons==24.1.0; {_UNPACK}; "
-        'echo pytest==8.3.4 > "$TO/requirements-dev.txt"',
-        "python3 -m venv .venv && .venv/bin/pip install -q -e . -r requirements-dev.txt",
+        "parso 0.8.4, by David Halter (MIT)",
+        f"python3 -m pip download -q --no-deps --no-binary parso parso==0.8.4; {_UNPACK}",
+        "python3 -m venv .venv && .venv/bin/pip install -q -e '.[testing]'",
         ".venv/bin/python -m pytest -q",
-        "echo '# A note.' >> boltons/typeutils.py",
-        "echo 'clamp = min' >> boltons/mathutils.py",
+        "echo '# A note.' >> parso/file_io.py",
+        "sed -i 's/unexpected indent/odd indent/' parso/python/errors.py",
         ".venv\n__pycache__\n.pytest_cache\n*.egg-info\n",
     ),
 }

@@ -12,6 +12,7 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.hooks.managers import MANAGERS, HookManager
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.waits import WAIT_SECONDS
@@ -135,3 +136,13 @@ def test_pre_commit_formats_refuses_and_reports_a_missing_tool(tmp_path):
     assert project.warnings == []
     assert project.turn({"a.js": b"1\n"})[1] is None
     assert "Executable `no-such-linter` not found" in project.warnings[0]
+
+
+def test_hooks_that_cannot_be_installed_are_tried_once_for_all_agents(tmp_path, monkeypatch):
+    monkeypatch.setitem(MANAGERS, "own", HookManager("true", "echo Error: no such hook; false", ("/hooks",)))
+    project = Hooked(tmp_path, "own")
+    for content in (b"1\n", b"2\n"):
+        assert project.turn({"a.txt": content}) == ({"a.txt": content}, None)
+    assert all("no such hook" in warning for warning in project.warnings)
+    assert len(project.warnings) == 2
+    assert project.runner.commands.log.content().count(b"[prepare runs") == 1

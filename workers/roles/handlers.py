@@ -155,7 +155,7 @@ class Handlers:
             held=HeldProposals(self.files, self.records),
         )
         checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), self.writer, redact)
-        quotas = QuotaRule(finders, snapshots, redact)
+        quotas = QuotaRule(finders, snapshots, redact, outputs)
         gate = Gate(
             self.files, self.records, checks, settings.gate_checks, snapshots, quotas, self._fleet.jobs()
         )

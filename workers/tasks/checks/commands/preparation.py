@@ -32,6 +32,7 @@ from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.causes import find_cause, shorten
 from codeconvoy.workers.tasks.checks.commands.cores import Cores
+from codeconvoy.workers.tasks.checks.commands.failed_installs import FailedInstalls
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.tasks.checks.commands.toolchain_builds import ToolchainBuilds
@@ -131,6 +132,7 @@ class Preparations:
         self.passes = cache / "passes"
         """The directory of `CommandPasses`."""
         self.toolchain_builds = ToolchainBuilds(self._cache, policy)
+        self.failed_installs = FailedInstalls()
         self.cores = Cores(cache / "cores")
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
 

@@ -13,6 +13,7 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.named_checks import shell_line
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
@@ -79,11 +80,12 @@ class SandboxChecker(Checker):
 
     @override
     async def run(self, request: CheckRequest) -> CheckRun:
-        if self.outputs is None or not request.prefix or request.unedited:
+        if self.outputs is None or not request.stack.items:
             return await self._run(request)
-        head, last = request.stack.head, request.stack.items[request.prefix - 1].entry
-        queued = Queued(task_id=last.task_id, round=last.round, proposal=last.proposal)
-        task = gate_task(head.name, last.job_id, queued)
+        head = request.stack.head
+        task = task_for(request.stack, request.prefix)
+        if not request.prefix or request.unedited:
+            return await self._run(replace(request, log=request.log or self.outputs.counting_installs(task)))
         async with self.outputs.recording(task) as log:
             log.note(f"[gate: snapshot {head.changes} and {request.prefix} queued, ending with this task]")
             return await self._run(replace(request, log=log))
@@ -124,6 +126,13 @@ class SandboxChecker(Checker):
             excerpt="",
         )
         return CheckRun(**vars(outcome), arguments={str(test): argument_for(test, files) for test in failed})
+
+
+def task_for(stack: Stack, prefix: int) -> Task:
+    """Return the task for which a run counts: that of the last proposal in it, or for the head the first."""
+    last = stack.items[max(prefix, 1) - 1].entry
+    queued = Queued(task_id=last.task_id, round=last.round, proposal=last.proposal)
+    return gate_task(stack.head.name, last.job_id, queued)
 
 
 def _paths_from_every_folder(tree: SnapshotTree) -> set[str]:

@@ -23,6 +23,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.finder import early_stops
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.runner import Finders
@@ -32,7 +33,7 @@ from codeconvoy.workers.tasks.checks.finder.verdicts import (
     all_fix_their_own,
     judge_change,
 )
-from codeconvoy.workers.tasks.checks.gate.checker import with_prefix
+from codeconvoy.workers.tasks.checks.gate.checker import task_for, with_prefix
 from codeconvoy.workers.tasks.checks.gate.stack import Stack, Stacked
 from codeconvoy.workers.tasks.redact_results import clean_text
 
@@ -52,6 +53,8 @@ class QuotaRule:
     finders: Finders
     snapshots: Snapshots
     redact: Redact
+    outputs: CommandOutputs | None = None
+    """Reports the finder's runs of `prepare`."""
 
     async def screen(self, stack: Stack) -> Screened:
         """Return how many proposals of a stack may land.
@@ -137,9 +140,10 @@ class QuotaRule:
         self, stack: Stack, finder: Finder, tree: SnapshotTree, *, is_fresh: bool = False
     ) -> Census | UnreadableFinder:
         assert stack.head.base.gate is not None, "only a workspace with a gate has a stack"
+        log = self.outputs.counting_installs(task_for(stack, 0)) if self.outputs else CommandLog()
         try:
             seconds = stack.head.base.gate.seconds
-            return await self.finders.count(finder, tree, seconds, CommandLog(), is_fresh=is_fresh)
+            return await self.finders.count(finder, tree, seconds, log, is_fresh=is_fresh)
         except UnreadableFinder as error:
             return error
 

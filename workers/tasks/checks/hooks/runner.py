@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 import msgspec
 
@@ -16,6 +17,8 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.isolation.prepared.inputs import digest, select_inputs
+from codeconvoy.workers.isolation.prepared.prepared import Prepared
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
@@ -126,17 +129,27 @@ class HookRunner:
         result = await self._run(tree, tree)
         return f"they fail without any change: {result.cause}" if result.refusal else result.problem
 
+    async def _install(self, before: SnapshotTree, after: SnapshotTree) -> Prepared | None:
+        """Return the hooks' own tools. If a job can't install them, its agents don't all try again."""
+        manager = manager_of(self.hooks)
+        if not manager.install:
+            return None
+        installer = self.commands.with_setup(
+            prepare=manager.install, prepare_inputs=manager.inputs, directory=""
+        )
+        # A result that is made on edits serves no other edits.
+        if any(matches(manager.inputs, path) for path in after.files.since(before.files)):
+            return await installer.prepare(after)
+        inputs = await asyncio.to_thread(select_inputs, manager.install, manager.inputs, "", before)
+        key = installer.job_id, digest(manager.install, inputs)
+        return await installer.preparations.failed_installs.attempt(key, partial(installer.prepare, before))
+
     async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
         commands, manager = self.commands, manager_of(self.hooks)
         setup = commands.setup
         try:
             prepared = await commands.prepare(after)
-            installer = commands.with_setup(
-                prepare=manager.install, prepare_inputs=manager.inputs, directory=""
-            )
-            # A result that is made on edits serves no other edits.
-            is_reconfigured = any(matches(manager.inputs, path) for path in after.files.since(before.files))
-            tools = await installer.prepare(after if is_reconfigured else before)
+            tools = await self._install(before, after)
         except AgentError as error:
             outcome = outcome_of_prepare(error)
             if outcome.may_be_outage:  # the control run would find its results in the cache

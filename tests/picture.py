@@ -166,7 +166,7 @@ def main() -> None:
         terminal(repo, environment, COLUMNS, ROWS) as shell,
     ):
         shell.run(run.replace("\\\n", ""))
-        shell.shows("3 of 5 landed", "Press a to answer", seconds=START_SECONDS)
+        shell.shows("3 of 5 ready", "Press a to answer", seconds=START_SECONDS)
         asking = shell.screen(with_colours=True)
         shell.press("a")
         shell.shows("Answer:")

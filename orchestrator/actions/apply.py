@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.lookup import related_jobs
 from codeconvoy.orchestrator.views.result_commit import result_commit
-from codeconvoy.orchestrator.views.titles import first_line, job_title
+from codeconvoy.orchestrator.views.titles import first_line, job_title, short_goal
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
@@ -199,9 +199,11 @@ class PendingApply:
         merge = self.target.work_out(plan.commit, plan.base)
         verdict = self._approve(merge, what, options)
         outcome, conflicts = self._commit(merge, must_match=self._is_checked(options))
-        extras = (f"With it came {extra}" for extra in plan.extras)
+        joined = {job.job_id: job_title(job, short_goal) for job in self.changes.joined}
+        others = (f"job {job_id[:SHORT_ID]} (“{title}”)" for job_id, title in joined.items())
+        extras = (f"With it came {extra}" for extra in (*others, *plan.extras))
         applied = self._finish(outcome, what, len(plan.new), conflicts, *extras, *self._left_out, *verdict)
-        return replace(applied, other_jobs=plan.other_jobs)
+        return replace(applied, other_jobs=(*joined, *plan.other_jobs))
 
     def apply_alone(self, options: ApplyOptions = _DEFAULTS) -> Applied:
         """Commit the job's own changes. No gate has seen them without the others."""
@@ -237,7 +239,8 @@ class PendingApply:
 
     @property
     def _title(self) -> str:
-        title = job_title(self.changes.jobs[0], title_of)
+        joined = {job.job_id for job in self.changes.joined}
+        title = job_title(next(job for job in self.changes.jobs if job.job_id not in joined), title_of)
         prefix = ("Undo: " if self.is_undone else "Undo a part of: ") if self._only_undoes else ""
         return trailers.one_line(prefix + title, trailers.MAX_SUBJECT)
 
@@ -331,7 +334,13 @@ async def prepare_apply(
         BadInput: the job has not ended or has no result, or the directory is not related to it.
         Unavailable: the job's repository can't be reached.
     """
-    changes = await read_job_changes(fleet, job)
+    return await prepare_changes(fleet, await read_job_changes(fleet, job), directory, squash=squash)
+
+
+async def prepare_changes(
+    fleet: Fleet, changes: JobChanges, directory: Path | None = None, *, squash: bool = False
+) -> PendingApply:
+    """Do what `prepare_apply` does, for changes that are loaded already, such as a branch's whole result."""
     if running := next((member for member in changes.jobs if not member.ended), None):
         short = running.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} is still {running.status}", f"Wait for it: convoy watch {short}")

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.actions.apply_plan import describe_commits
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.drafts import read_draft_diff
+from codeconvoy.orchestrator.views.inbox import read_result_changes
 from codeconvoy.orchestrator.views.job_result import (
     NAMED,
     JobChanges,
@@ -31,13 +32,15 @@ async def read_diff(
 ) -> JobDiff:
     """Return the diff of a job, or of the goal of a task. `directory` is where the user would apply it.
 
+    Without an id, it is the diff of the whole result of the branch that is checked out there.
+
     Raises:
         BadInput: there is no such job or goal.
         Unavailable: the content of a file can't be read.
     """
     job, state = await find_job_or_task(fleet.jobs(), wanted)
     if state is None:
-        changes = await read_job_changes(fleet, job)
+        changes = await (read_job_changes(fleet, job) if wanted else read_result_changes(fleet, directory))
         diff = await read_result_diff(fleet, changes, directory, with_binary=with_binary)
         unfinished = await _open_authors(fleet, changes.jobs)
     else:

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.job_result import read_goal_changes, read_job_changes
 from codeconvoy.orchestrator.views.job_view import read_job_views
+from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.lookup import current_job, latest_task
 from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
@@ -56,6 +57,10 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         BadInput: the work has not ended, has not changed one of the files, or can't be taken back.
         Unavailable: no git worker has answered in time.
     """
+    if state is None and not paths and await _has_only_stopped(fleet, job):
+        await _drop(fleet, job, [member for member in job.tasks.values() if member.status.is_unfinished])
+        summary = f"Dropped follow-up {job.job_id[:SHORT_ID]}. The earlier work of its goals stays"
+        return Undone(job.change, summary, "", job, is_reverted=False)
     if state is None:
         return await _undo_job(fleet, job, paths)
     changes = await read_goal_changes(fleet, job, state)
@@ -110,6 +115,15 @@ async def _drop(fleet: Fleet, job: JobState, states: Sequence[TaskState]) -> Non
     if await wait_for(marked_job, DROP_SECONDS) is None:
         reason = f"it has not shown the goal as dropped within {DROP_SECONDS:.0f} s"
         raise Unavailable("projection", reason, "See `convoy status`, and check that `convoy projector` runs")
+
+
+async def _has_only_stopped(fleet: Fleet, job: JobState) -> bool:
+    """Return whether a job is a stopped follow-up of which not even a rescued draft is to be taken back."""
+    if job.spec is None or not is_fruitless_follow_up(job):
+        return False
+    rescues = {rescue_id(member.task) for member in job.tasks.values()}
+    changes = await fleet.workspaces().changes(job.spec.workspace, job.since)
+    return not any(change.task_id in rescues for change in changes)
 
 
 async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tuple[str, ...] = ()) -> Undone:

@@ -5,8 +5,10 @@ from typing import Any
 from msgspec.structs import asdict
 
 from codeconvoy.orchestrator.views.campaign import CampaignView
+from codeconvoy.orchestrator.views.goals import GoalView
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.orchestrator.views.undone import UndoneFiles
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
@@ -94,6 +96,10 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
     }
 
 
+def goal_json(goal: GoalView) -> dict[str, Any]:
+    return {"id": goal.goal_id, "title": goal.title, "state": goal.result, "detail": goal.phrase}
+
+
 def _undone_json(undone: UndoneFiles | None) -> dict[str, Any] | None:
     if undone is None:
         return None
@@ -141,6 +147,7 @@ def task_json(view: TaskView) -> dict[str, Any]:
     job, state, task = view.job, view.state, view.state.task
     return {
         "task_id": task.task_id,
+        "goal_id": goal_id(task),
         "job_id": task.job_id,
         "workspace": task.workspace,
         "job_status": job.status,

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration
-from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.orchestrator.views.titles import goal_id, subject_of
 from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
@@ -77,11 +77,11 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
         has_landed = (record.task_id, record.round) in rounds or rescue_id(task) in dict(rounds)
         if record.workspace == task.workspace and not has_landed:
             patch = await _draft_patch(fleet, task, draft, stored.left_out)
-    subject = f"task {task.task_id[:SHORT_ID]} (“{subject_of(task)}”)"
+    subject = f"task {goal_id(task)[:SHORT_ID]} (“{subject_of(task)}”)"
     if stored is None or not (patch.diff or patch.missing):
         note = f"The agent of {subject} is running, but its edits can't be read now"
         return None if is_current else DraftDiff(task.task_id, b"", is_current, note)
-    note = f"Edits of {subject} that have not landed"
+    note = f"Edits of {subject} that are not in the result"
     if not is_current:
         note += f", as they were {duration(max(0, fleet.now() - stored.proposal.timestamp) / 1000)} ago"
     if patch.missing:

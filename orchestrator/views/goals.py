@@ -61,14 +61,17 @@ class ResultState(StrEnum):
     """What a goal means for the user's branch. The order is that of urgency."""
 
     NEEDS_YOU = "needs_you"
+    """It waits for an answer or a decision."""
     CONFLICTS = "conflicts"
     """Its changes conflict with the user's branch."""
     STOPPED = "stopped"
     """It has failed, was stopped, or is kept off the result branch."""
     WORKING = "working"
+    """Its agent is at work or still to start, or its change is being checked."""
     READY = "ready"
     """Its changes are in the result, and the user's branch lacks them."""
     APPLIED = "applied"
+    """The user's branch has its changes."""
     DONE = "done"
     """It has succeeded without changing a file."""
     DROPPED = "dropped"
@@ -123,6 +126,18 @@ class GoalView:
         if self.standing is not None:
             return self.standing[1]
         return f"{ResultState.READY}, {self.detail}" if self.state is GoalState.LANDED else self.reason
+
+    @property
+    def label(self) -> str:
+        """The state in a word or two for people."""
+        if self.standing is not None or self.state is GoalState.LANDED:
+            return self.result.label
+        return "being checked" if self.state is GoalState.LANDING else self.state.value
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether the goal waits for the user to continue it, or to drop it."""
+        return self.result is ResultState.STOPPED and not self.state.is_done
 
     def standing_as(self, result: ResultState, phrase: str = "") -> "GoalView":
         return replace(self, standing=(result, phrase or result.label))

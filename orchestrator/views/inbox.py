@@ -10,9 +10,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import zip_longest
 from pathlib import Path
+from typing import Any
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.as_json import goal_json
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.goals import GoalView, ResultState, goals_of, progress
 from codeconvoy.orchestrator.views.job_result import JobChanges, read_job_changes
@@ -27,8 +29,6 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import PullRequestLink
-
-__all__ = ["Inbox", "InboxGoal", "ResultState", "read_inbox", "read_inboxes", "read_result_changes"]
 
 
 @dataclass(frozen=True)
@@ -45,6 +45,12 @@ class Inbox:
     history: Sequence[InboxGoal]
     """All goals of these jobs."""
     workspaces: Mapping[str, WorkspaceResult]
+    has_workers: bool = True
+    """False if the caller knows that no fleet works on open jobs."""
+
+    @property
+    def is_idle(self) -> bool:
+        return bool(self.open_views) and not self.has_workers
 
     @property
     def job(self) -> JobState:
@@ -76,9 +82,9 @@ class Inbox:
     def is_pending(self) -> bool:
         return bool(self.next_command or self._to_apply)
 
-    def goals_in(self, view: JobView) -> list[GoalView]:
+    def goals_of_job(self, job_id: str) -> list[GoalView]:
         """Return the goals of one job as they are now, after later jobs and on the user's branch."""
-        return self._goals_by_job.get(view.job.job_id) or goals_of(view)
+        return self._goals_by_job.get(job_id, [])
 
     @cached_property
     def _goals_by_job(self) -> Mapping[str, list[GoalView]]:
@@ -132,7 +138,7 @@ class Inbox:
             return ""
         if goals and not is_campaign and not any(goal.state.is_pending for goal in goals):
             return ""
-        return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job))}"
+        return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job, ''))}"
 
     @cached_property
     def next_command(self) -> str:
@@ -140,7 +146,9 @@ class Inbox:
         if command := self._request_command():
             return command
         if self.open_views:
-            return f"convoy watch {self.open_views[-1].job.job_id[:SHORT_ID]}"
+            return (
+                f"convoy {'retry' if self.is_idle else 'watch'} {self.open_views[-1].job.job_id[:SHORT_ID]}"
+            )
         stopped = [goal for goal in self.goals if goal.state is ResultState.STOPPED]
         if self.problem or any(goal.job is self.job for goal in stopped):
             return _continue_job(self.job)
@@ -167,7 +175,7 @@ class Inbox:
         if not self._to_apply:
             return ""
         short = self.result_job.job_id[:SHORT_ID]
-        if any(goal.state is ResultState.CONFLICTS for goal in self._to_apply):
+        if any(goal.has_conflict for goal in self._to_apply):
             return "convoy update" if self.is_current else f"convoy update {short}"
         if self.pull_request is not None:  # it is merged on its forge
             return ""
@@ -187,10 +195,45 @@ def _continue_job(job: JobState) -> str:
     return next(iter(JobView(job).next_commands.values()), f"convoy publish {job.job_id[:SHORT_ID]}")
 
 
+def inbox_json(inbox: Inbox) -> dict[str, Any]:
+    return {
+        "repository": inbox.repository,
+        "branch": inbox.branch,
+        "result_branch": inbox.result_branch,
+        "goals": [goal_json(goal.view) | {"job_id": goal.job.job_id} for goal in inbox.goals],
+        "problem": inbox.problem,
+        "next": inbox.next_command,
+    }
+
+
 async def read_inbox(fleet: Fleet, directory: Path) -> Inbox | None:
     """Return the result of the branch that is checked out in a directory; None if it has had no job."""
     inboxes = await read_inboxes(fleet, await fleet.jobs().jobs(), directory)
     return next((inbox for inbox in inboxes if inbox.is_current), None)
+
+
+async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = None) -> Inbox | None:
+    """Return the result that a job is part of; None if it was refused, or only plans."""
+    repository = job.spec.repository if job.spec else ""
+    jobs = [
+        other for other in await fleet.jobs().jobs() if other.spec and other.spec.repository == repository
+    ]
+    return by_job(await read_inboxes(fleet, jobs, directory)).get(job.job_id)
+
+
+def by_job(inboxes: Sequence[Inbox]) -> Mapping[str, Inbox]:
+    return {view.job.job_id: inbox for inbox in inboxes for view in inbox.views}
+
+
+def goals_now(view: JobView, inbox: Inbox | None) -> list[GoalView]:
+    """Return the goals of a job: as they are in its result, if that is known."""
+    known = inbox.goals_of_job(view.job.job_id) if inbox else []
+    return known or goals_of(view)
+
+
+def main_inbox(inboxes: Sequence[Inbox]) -> Inbox | None:
+    """Return the result that a command without an id means: the current branch's, or else the latest."""
+    return next((inbox for inbox in inboxes if inbox.is_current), next(iter(inboxes), None))
 
 
 async def read_inboxes(fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None) -> list[Inbox]:
@@ -273,5 +316,7 @@ async def read_result_changes(fleet: Fleet, directory: Path) -> JobChanges:
     changes = await read_job_changes(fleet, inbox.result_job)
     if changes.workspace is None:
         return changes
-    members = {job.job_id: job for job in (*inbox.pending_jobs(changes.workspace.name), *changes.jobs)}
-    return replace(changes, jobs=sorted(members.values(), key=lambda job: job.submitted_at))
+    related = {job.job_id for job in changes.jobs}
+    joined = [job for job in inbox.pending_jobs(changes.workspace.name) if job.job_id not in related]
+    jobs = sorted((*joined, *changes.jobs), key=lambda job: job.submitted_at)
+    return replace(changes, jobs=jobs, joined=joined)

@@ -29,6 +29,8 @@ class GoalReport:
     """A phrase that includes the state, such as `landed, 2 files`."""
     answer: str
     """The agent's final message, if that answers the goal or explains why nothing was edited."""
+    goal_id: str = ""
+    """The id that the goal keeps through retries, follow-ups and updates. All methods take it, too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +149,7 @@ def events_between(before: JobReport | None, after: JobReport) -> Iterator[JobEv
 
 def _goal_report(goal: GoalView) -> GoalReport:
     answer = next((task.answer for task in goal.authors if task.answer), "")
-    return GoalReport(goal.task_id, goal.title, goal.state, goal.reason, answer)
+    return GoalReport(goal.task_id, goal.title, goal.state, goal.reason, answer, goal.goal_id)
 
 
 def _warnings(view: JobView) -> Iterator[str]:

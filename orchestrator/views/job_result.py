@@ -44,6 +44,8 @@ class JobChanges:
     """All changes of the workspace."""
     goal: Sequence[TaskState] = ()
     """If one goal is meant, its tasks in all of the jobs."""
+    joined: Sequence[JobState] = ()
+    """If a branch's whole result is meant, those of the jobs that are not related to the latest one."""
 
     @property
     def latest(self) -> JobState:

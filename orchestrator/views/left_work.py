@@ -8,6 +8,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -26,6 +27,14 @@ def has_work_left(job: JobState) -> bool:
     if is_campaign or not unfinished:
         return job.status is not JobStatus.SUCCEEDED
     return bool(unfinished - {state.unit for state in job.tasks.values() if state.is_dropped})
+
+
+def is_fruitless_follow_up(job: JobState) -> bool:
+    """Return whether a job has continued the goals of others, and has stopped without a change."""
+    states = [state for state in job.tasks.values() if state.unit]
+    has_stopped = any(state.status.is_unfinished for state in states)
+    is_follow_up = job.spec is not None and bool(job.spec.retry.follow_up)
+    return is_follow_up and job.ended and has_stopped and not job.tally.changes
 
 
 def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
@@ -71,7 +80,7 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
             for state in stopped:
                 with suppress(BadInput):  # it has no draft
                     if command := await command_for_draft(fleet, state):
-                        commands.append((state, command.format(task=state.task.task_id[:SHORT_ID])))
+                        commands.append((state, command.format(task=goal_id(state.task)[:SHORT_ID])))
                 if len(commands) == MAX_DRAFTS:
                     break
     return commands

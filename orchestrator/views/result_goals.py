@@ -7,6 +7,7 @@ from functools import cached_property
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
 from codeconvoy.orchestrator.views.user_branch import BranchStanding
 from codeconvoy.schemas.excerpts import first_names
@@ -60,6 +61,8 @@ class InboxGoal:
     """The workspace that holds its changes, or else that of its last job."""
     is_to_take_out: bool = False
     """It was undone after it was applied, and the user's branch still has it."""
+    earlier: ResultState | None = None
+    """If a follow-up has stopped, the state of the work that the goal had finished before."""
 
     @property
     def job(self) -> JobState:
@@ -83,7 +86,30 @@ class InboxGoal:
 
     @property
     def awaits_apply(self) -> bool:
-        return self.is_to_take_out or self.state in (ResultState.READY, ResultState.CONFLICTS)
+        states = {self.state, self.earlier}
+        return self.is_to_take_out or ResultState.READY in states or ResultState.CONFLICTS in states
+
+    @property
+    def has_conflict(self) -> bool:
+        return ResultState.CONFLICTS in (self.state, self.earlier)
+
+    @property
+    def drop_id(self) -> str:
+        """The id for `convoy undo`. That of a stopped follow-up spares the goal's earlier work."""
+        return self.job.job_id if self.earlier and is_fruitless_follow_up(self.job) else self.goal_id
+
+    @property
+    def dropped_part(self) -> str:
+        if self.drop_id != self.goal_id:
+            return "the follow-up"
+        return "the goal with its earlier work" if self.earlier else "the goal"
+
+
+def most_urgent(goals: Sequence[InboxGoal], count: int) -> Sequence[InboxGoal]:
+    """Return all goals in their order if there are at most `count`, or else the most urgent ones."""
+    if len(goals) <= count:
+        return goals
+    return sorted(goals, key=lambda goal: list(ResultState).index(goal.state))[:count]
 
 
 _Attempt = tuple[JobView, GoalView]
@@ -129,18 +155,31 @@ def _wording(goal: GoalView) -> tuple[str, str]:
 def _settle(
     attempts: Sequence[_Attempt], workspaces: Mapping[str, WorkspaceResult], branch: str
 ) -> InboxGoal:
-    view, goal = attempts[-1]
-    jobs = [attempt_view.job for attempt_view, _ in attempts]
+    jobs = [view.job for view, _ in attempts]
     workspace, changes = _last_changes(attempts, workspaces)
+    view, goal = attempts[-1]
+    finished = [attempt for attempt in attempts if attempt[1].state.is_done]
     if goal.result is ResultState.STOPPED and not _is_rescued(goal, workspace):
         goal = _without_remedy(view, goal)
-    elif workspace is not None and not goal.state.is_open:
-        if not any(map(workspace.kept_paths, changes)):
-            return _undone(goal, jobs, workspace, changes, branch)
-        if goal.result is not ResultState.DROPPED:
-            goal = _on_branch(view.job, goal, workspace, changes, branch)
-    own_workspace = view.job.spec.workspace if view.job.spec else ""
-    return InboxGoal(goal, jobs, workspace.view.name if workspace else own_workspace)
+        is_finished = False
+    else:
+        is_finished = not goal.state.is_open and goal.result is not ResultState.DROPPED
+    if workspace is None:
+        return InboxGoal(goal, jobs, view.job.spec.workspace if view.job.spec else "")
+    name = workspace.view.name
+    if not goal.state.is_open and not any(map(workspace.kept_paths, changes)):
+        is_given_up = is_finished or goal.result is ResultState.DROPPED
+        return _undone(goal, jobs, workspace, changes, branch) if is_given_up else InboxGoal(goal, jobs, name)
+    if is_finished:
+        return InboxGoal(_on_branch(view.job, goal, workspace, changes, branch), jobs, name)
+    if goal.state.is_open or not finished:
+        return InboxGoal(goal, jobs, name)
+    # A follow-up has stopped. What the goal had finished before is still there.
+    before = _on_branch(finished[-1][0].job, finished[-1][1], workspace, changes, branch)
+    if goal.result is ResultState.DROPPED:
+        return InboxGoal(before, jobs, name)
+    goal = goal.standing_as(goal.result, f"{before.label}; follow-up {goal.phrase}")
+    return InboxGoal(goal, jobs, name, earlier=before.result)
 
 
 def _last_changes(

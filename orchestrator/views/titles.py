@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.schemas.job.ends import count_of_done
 from codeconvoy.schemas.job.stages import GOAL
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -33,14 +34,20 @@ _TITLES = {
 }
 
 
-def reason_of(job: JobState) -> str:
-    """Return why a job has ended, with goals named by their text: no view shows their numbers."""
+def reason_of(job: JobState, count: str | None = None) -> str:
+    """Return why a job has ended, with goals named by their text: no view shows their numbers.
+
+    `count` replaces the count that was recorded at the job's end, which an undo or a retry outdates.
+    """
+    reason = job.reason
+    if count is not None and reason.startswith(recorded := count_of_done(list(job.units.values()))):
+        reason = (count + reason.removeprefix(recorded)).lstrip(",; ")
 
     def title(match: re.Match[str]) -> str:
         unit = job.units.get(match[0])
         return f"“{subject_of(job.tasks[unit.authors[0]].task)}”" if unit and unit.authors else match[0]
 
-    return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, job.reason)
+    return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, reason)
 
 
 def goal_id(task: Task) -> str:

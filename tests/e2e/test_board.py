@@ -180,7 +180,7 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     assert repeat(page, started)[1]["url"] == f"/jobs/{job_id}"
 
     title = f"Fix the sum {MARKUP} with [secret]"
-    expect(lane(page, "Name the module")).to_contain_text("landed")
+    expect(lane(page, "Name the module")).to_contain_text("ready")
     expect(lane(page, title)).to_contain_text("working")
     expect(page.locator("#shared")).to_contain_text("calc.py")
     expect(page.locator("#tiles")).to_contain_text("of $50.00")
@@ -195,7 +195,7 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     expect(page.locator("#entries .user")).to_have_count(1)
     assert repeat(page, told)[1]["message"] == "This message was sent already."
     world.model.released["sum"].set()
-    expect(page.locator("#heading")).to_contain_text("landed")
+    expect(page.locator("#heading")).to_contain_text("ready")
     expect(page.locator(".added").filter(has_text=f"a + b  # {MARKUP}")).to_have_count(1)
     expect(page.locator("#checks details[open]")).to_contain_text(re.compile("passed.*checking", re.DOTALL))
     assert KEY[:10] not in page.content() and page.locator("main img").count() == 0
@@ -376,7 +376,7 @@ def test_a_task_is_stopped_and_continued_while_its_job_goes_on(world, page, plac
     inspect(page, "task-stopped")
     world.model.released["wild"].set()
     continued = click(page, "Continue task")
-    expect(page.locator("#heading .badge")).to_have_text("landed")
+    expect(page.locator("#heading .badge")).to_have_text("ready")
     assert repeat(page, continued)[1]["message"] == "It was continued already."
     world.model.released["calm"].set()
     assert files_of(place, job_id).keys() >= {"wild", "calm"}

@@ -245,13 +245,13 @@ def test_one_terminal_is_enough(user):
         shell.run(f"{convoy} run --agent script '{slow}'")
         screen = shell.shows("● RUN echo", "d detach", seconds=300)
         job, board, headline = screen.splitlines()[:3]
-        assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 1 landed" in headline
+        assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 1 ready" in headline
         shell.press("+")
         shell.enter("RUN echo hello > banner.txt")
-        shell.shows("1 of 2 landed")
+        shell.shows("1 of 2 ready")
         shell.resize(40, 12)
         shell.press("Enter")
-        shell.shows("+ add goal", "1 of 2 landed")
+        shell.shows("+ add goal", "1 of 2 ready")
         shell.resize(80, 24)
         shell.press("t")
         shell.shows("\nsearching\n", "Esc back")
@@ -261,7 +261,7 @@ def test_one_terminal_is_enough(user):
         shell.shows("d detach")
         shell.press("d")
         shell.returns("Come back: convoy watch")
-        assert "landed" not in shell.screen(with_scrollback=True)
+        assert " ready" not in shell.screen(with_scrollback=True)
 
         shell.run(f"{convoy} watch")
         shell.shows("● RUN echo", "d detach")
@@ -272,9 +272,15 @@ def test_one_terminal_is_enough(user):
         shell.run(f"{convoy} watch")
         shell.shows("s stop")
         shell.press("s", "y")
-        *_, diff, apply, _ = shell.returns("partial", "convoy apply").splitlines()
-        assert "convoy diff" in diff and "convoy apply" in apply
-        assert shell.screen(with_scrollback=True).count("1 of 2 landed") == 1
+        shell.returns("partial", "next      convoy retry", "convoy status --review")
+        assert shell.screen(with_scrollback=True).count("1 of 2 ready") == 1
+
+        shell.run(f"{convoy} status --review")
+        shell.shows("1 of 2 ready", "c continue")
+        shell.press("d", "y")
+        shell.shows("1 of 1 ready", "+hello", "a apply")
+        shell.press("q")
+        shell.returns("Dropped goal")
     assert user.published("banner.txt") == "hello"
 
 

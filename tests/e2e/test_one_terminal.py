@@ -90,37 +90,39 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     shell.run(f"convoy run --agent claude-code --model {MODEL} --check 'sh check.sh' '{PRICES}' '{REFUNDS}'")
     screen = shell.shows("In which currency?", "a answer", "sent back: the check fails")
     job, board, headline = screen.splitlines()[:3]
-    assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 2 landed" in headline
+    assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 2 ready" in headline
 
     shell.press("a")
     shell.enter(ANSWER)
-    shell.shows("1 of 2 landed")
+    shell.shows("1 of 2 ready")
     shell.press("+")
     shell.enter(BANNER)
-    screen = shell.shows("2 of 3 landed", f"✓ {BANNER}", f"◐ {REFUNDS}")
+    screen = shell.shows("2 of 3 ready", f"✓ {BANNER}", f"◐ {REFUNDS}")
     refunds, banner = id_on_line(screen, REFUNDS), id_on_line(screen, BANNER)
     assert model.is_mending.wait(WAIT_SECONDS) and MODEL in model.names
     shell.press("d")
-    assert "landed" not in shell.returns("Come back: convoy watch")
+    assert " ready" not in shell.returns("Come back: convoy watch")
 
     shell.run(f"worktree=$(convoy open {refunds})")
     shell.returns("Continue the agent's conversation", f"convoy retry {refunds}")
     shell.run("cat $worktree/refunds.txt && echo by hand > $worktree/refunds.txt")
     shell.returns("wrong\ndraft\n")
     shell.run(f"convoy retry {refunds}")
-    *_, diff, apply, _ = shell.returns("succeeded", "convoy apply").splitlines()
-    assert "convoy diff" in diff and "convoy apply" in apply
+    screen = shell.returns("succeeded", "next      convoy apply", "convoy status --review")
+    assert id_on_line(screen, REFUNDS) == refunds
 
     shell.run(f"convoy undo {banner}")
     shell.returns("published on")
     shell.run("convoy status")
-    shell.returns("partly undone", "continued by a later job")
+    assert BANNER not in shell.returns("main · 2 of 2 ready", "next      convoy apply")
     shell.run("convoy diff")
     shown = shell.returns("diff --git")
     assert git(shop.repo, "rev-parse", "main").strip() == start
 
     shell.run("convoy apply")
     shell.returns("into main")
+    shell.run("convoy status")
+    shell.returns("main · 2 of 2 applied")
     applied = git(shop.repo, "diff", start, "main")
     assert applied in shown and applied.count("diff --git") == shown.count("diff --git"), shown
     files = {path: content for path, (_, content) in tree_of(shop.repo, "main").items()}

@@ -60,7 +60,7 @@ class User:
     def start_two_goals(self):
         """Return the command when one goal is done, and the other has a draft."""
         running = self.start("run", "--agent", "script", "RUN echo 1 > one.txt", ENDLESS)
-        wanted = ("one.txt · landed", "sleep 500 · 1 file edited")
+        wanted = ("one.txt · ready", "sleep 500 · 1 file edited")
         until(
             lambda: running.has_ended() or all(line in running.output() for line in wanted),
             running.output,
@@ -156,7 +156,7 @@ def test_a_detached_job_outlives_its_command_until_down_and_the_user_is_notified
     job = user.run("run", "--detach", "--agent", "script", "RUN echo 1 > one.txt", leak).stdout.strip()
     watching = user.start("watch", job)
     until(
-        lambda: "one.txt · landed" in watching.output() and "1 file edited" in watching.output(),
+        lambda: "one.txt · ready" in watching.output() and "1 file edited" in watching.output(),
         watching.output,
     )
     status = json.loads(user.run("status", "-o", "json").stdout)

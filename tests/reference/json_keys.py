@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.actions import apply, take_over
 from codeconvoy.orchestrator.admin.audit.report import Check
 from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
 from codeconvoy.orchestrator.admin.operations import doctor_findings, rebuild, rights
-from codeconvoy.orchestrator.views import campaign, decisions, waiting
+from codeconvoy.orchestrator.views import campaign, decisions, goals, waiting
 from codeconvoy.orchestrator.views.conflict_sides import Side
 from codeconvoy.schemas import (
     dead_letters,
@@ -460,6 +460,44 @@ class FleetStatus(Shape):
     pid: int | None = "The process id of a local fleet."
     board: str | None = "The link to the board, with its token, if one is running."
     jobs: list[Job] = "The open jobs, and the latest ended ones."
+    result: BranchResult | None = "The result of the current branch; null if no job has worked for it."
+    other_results: list[BranchResult] = "The results of other branches that wait for something."
+
+
+class BranchResult(Shape):
+    """The result of one of your branches."""
+
+    repository: str = "The path or URL of the repository."
+    branch: str = "Your branch."
+    result_branch: str = "The branch that holds the result; empty until it is chosen."
+    goals: list[ResultGoal] = "The goals that are pending, and the others of the latest workspace."
+    problem: str = "Why the latest job has not succeeded, if none of its goals shows that."
+    next: str = "The command that comes next; empty if nothing is left to do."
+
+
+class Goal(Shape):
+    """A goal as it is now, after later jobs and on your branch."""
+
+    id: str = "The id that the goal keeps for life; empty until its first task exists."
+    title: str = "Its first line, or its file."
+    state: ResultState = "What it means for your branch."
+    detail: str = "The state in words for people."
+
+
+class ResultGoal(Goal):
+    """A goal of a result."""
+
+    job_id: str = "The last job that has worked on it."
+
+
+class ResultState(Shape, source=goals.ResultState):
+    """What a goal means for your branch."""
+
+
+class ListedJob(Job):
+    """A job in a list."""
+
+    goals: list[Goal] = "Its goals."
 
 
 class Recipient(Shape):
@@ -493,6 +531,7 @@ class Task(Shape):
     """A task at one moment."""
 
     task_id: str = "The task's id."
+    goal_id: str = "The id of the first of the tasks that it continues, or else its own."
     job_id: str = "The job's id."
     workspace: str = "The name of the workspace."
     job_status: JobStatus = "The status of the job."
@@ -1047,7 +1086,7 @@ OUTPUTS = (
     (("run", "submit"), "with `--dry-run`, for a campaign", CampaignPreview),
     (("plan",), "as its last line", SavedPlan),
     (("status",), "", FleetStatus),
-    (("jobs",), "", list[Job]),
+    (("jobs",), "", list[ListedJob]),
     (("retry", "tell", "answer"), "if a running job takes the request", Recipient),
     (("cancel",), "for a task", StoppedTask),
     (("approve", "reject"), "", CastVote),

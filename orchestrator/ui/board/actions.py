@@ -29,6 +29,7 @@ from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.conflict_sides import Side
 from codeconvoy.orchestrator.views.job_result import read_job_changes
+from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.lookup import continuations, latest_retry
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
@@ -67,7 +68,7 @@ async def cancel_job(visit: Visit, form: Form) -> ActionResult:
     if job.ended:
         return ActionResult(f"The job has ended already: {job.status}.", job_url(job.job_id))
     await visit.control.steering(visit.fleet).cancel(job.job_id, form.text("reason"))
-    return ActionResult("Cancelling. What has landed stays on the branch.", job_url(job.job_id))
+    return ActionResult("Cancelling. What is ready stays in the result.", job_url(job.job_id))
 
 
 async def retry_job(visit: Visit, form: Form) -> ActionResult:
@@ -165,6 +166,16 @@ async def stop_task(visit: Visit, form: Form) -> ActionResult:
     return ActionResult(message, task_url(stopped.state.task))
 
 
+async def drop_goal(visit: Visit, form: Form) -> ActionResult:
+    job, state = await visit.task()
+    # Dropping a follow-up spares what its goal had finished before.
+    wanted = job.job_id if is_fruitless_follow_up(job) and len(job.units) == 1 else state.task.task_id
+    undone = await visit.control.steering(visit.fleet).undo(wanted)
+    if not undone.is_reverted:
+        return ActionResult("It is dropped.", job_url(job.job_id))
+    return _published(f"Change {undone.change}: {undone.summary}.\n", undone.published, job.job_id)
+
+
 async def continue_task(visit: Visit, form: Form) -> ActionResult:
     _, state = await visit.task()
     task = state.task
@@ -213,7 +224,7 @@ async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
 
 def _landed(what: str, workspace: str, answer: Answer, published: str) -> ActionResult:
     if answer.kind is not AnswerKind.LANDED:
-        reason = f"it has not landed: {answer.reason}\n{answer.check_output}".strip()
+        reason = f"it was not accepted: {answer.reason}\n{answer.check_output}".strip()
         raise BadInput(what, reason, "Nothing was changed")
     url = change_url(workspace, answer.change) if answer.change else "/"
     return ActionResult(f"Landed, {published}.", url, leaves_page=True)

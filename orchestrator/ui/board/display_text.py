@@ -30,6 +30,11 @@ def redacted_lines(text: str, redact: Redact) -> list[str]:
     return [_cut(line.removesuffix("\r")) for line in redacted] if text else []
 
 
+def spoken(state: str) -> str:
+    """Return the word for a state on a page. To a user, "landed" would sound like "on my branch"."""
+    return {"landed": "ready", "landing": "being checked"}.get(state, state).replace("_", " ")
+
+
 def terminal_text(output: str) -> str:
     """Return the output of a command without colours. Each state of a progress bar becomes a line."""
     return without_colours(output).replace("\r\n", "\n").replace("\r", "\n")

@@ -22,6 +22,8 @@ from codeconvoy.orchestrator.ui.board.highlighting import as_html, lex
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.cost import budget_parts, cents, cost_of
+from codeconvoy.orchestrator.views.goals import progress
+from codeconvoy.orchestrator.views.result_goals import most_urgent
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -113,8 +115,11 @@ class Renderer:
             *(text.ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_parts, cents, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
+            *(titles.goal_id, most_urgent),
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
+        self._templates.globals["count_goals"] = progress
+        self._templates.globals["spoken"] = text.spoken
         self._templates.globals["markdown"] = self._markdown
         self._templates.globals["can_act"] = not is_read_only
         # The largest page would otherwise spend a quarter of its first load on this.

@@ -53,6 +53,7 @@ ACTIONS: Mapping[str, Action] = {
     "/jobs/{job}/undo": actions.undo_job,
     "/jobs/{job}/tasks/{task}/message": actions.send_message,
     "/jobs/{job}/tasks/{task}/cancel": actions.stop_task,
+    "/jobs/{job}/tasks/{task}/drop": actions.drop_goal,
     "/jobs/{job}/tasks/{task}/retry": actions.continue_task,
     "/jobs/{job}/tasks/{task}/vote": actions.vote,
     "/jobs/{job}/tasks/{task}/rescue": actions.rescue_draft,

@@ -8,12 +8,15 @@ from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession, ProjectionOffsets
 from codeconvoy.orchestrator.ui.board.listening import BoardOptions
-from codeconvoy.orchestrator.ui.board.urls import LINK_ID_CHARS, Query
+from codeconvoy.orchestrator.ui.board.urls import Query
+from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 LIVE_SECONDS, QUIET_SECONDS = 0.7, 30.0
 """The time between two renderings while the logs don't move: with agents at work, and without."""
+MIN_ID_CHARS = 4
 
 T = TypeVar("T")
 
@@ -66,19 +69,28 @@ class Visit:
         return await self.session.jobs(self.offsets)
 
     async def job(self) -> JobState:
-        job = await self.fleet.jobs().job(wanted := self.given["job"])
-        if job is None and len(wanted) == LINK_ID_CHARS:
-            job = next((listed for listed in await self.jobs() if listed.job_id.startswith(wanted)), None)
+        """Return the job that the URL names: by its id or that of a goal, or by the first characters."""
+        wanted = self.given["job"]
+        job = await self.fleet.jobs().job(wanted)
+        if job is None and len(wanted) >= MIN_ID_CHARS:
+            job = _job_in(await self.jobs(), wanted)
         if job is None or job.spec is None:
             remedy = "If it was just submitted, it will appear here"
-            raise NotFound("job", f"there is no job {self.given['job']!r}", remedy)
+            raise NotFound("job", f"there is no job {wanted!r}", remedy)
         return job
 
     async def task(self) -> tuple[JobState, TaskState]:
+        """Return the task that the URL names, by any id that it has had, or by the first characters."""
         job = await self.job()
-        if (state := job.tasks.get(self.given["task"])) is None:
-            raise NotFound("task", f"the job has no task {self.given['task']!r}", "The job's page lists them")
-        return job, state
+        wanted = self.given["task"]
+        if (state := job.tasks.get(wanted)) is not None:
+            return job, state
+        matches = [state for state in job.tasks.values() if _has_id(state, wanted)]
+        if len(wanted) < MIN_ID_CHARS or not matches:
+            raise NotFound("task", f"the job has no task {wanted!r}", "The job's page lists them")
+        if len({goal_id(state.task) for state in matches}) > 1:
+            raise BadInput("task", f"several ids begin with {wanted!r}", "Use more characters of the id")
+        return job, matches[-1]
 
     async def from_log(self, name: Hashable, version: Hashable, read: Callable[[], Awaitable[T]]) -> T:
         """Read something from Kafka once for each version. If the broker is unavailable, fail at once."""
@@ -88,6 +100,19 @@ class Visit:
             return await read()
 
         return await self.session.cached(name, version, checked)
+
+
+def _job_in(jobs: Sequence[JobState], prefix: str) -> JobState | None:
+    """Return the job whose id begins with a prefix, or else the latest one with such a goal or task."""
+    matches = [job for job in jobs if job.job_id.startswith(prefix)]
+    if len(matches) > 1:
+        raise BadInput("job", f"{len(matches)} ids begin with {prefix!r}", "Use more characters of the id")
+    owners = (job for job in jobs if any(_has_id(state, prefix) for state in job.tasks.values()))
+    return matches[0] if matches else next(owners, None)
+
+
+def _has_id(state: TaskState, prefix: str) -> bool:
+    return any(task_id.startswith(prefix) for task_id in task_ids(state.task))
 
 
 @dataclass(frozen=True, slots=True)

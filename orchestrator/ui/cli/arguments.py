@@ -25,13 +25,15 @@ class Panel(StrEnum):
 given_job = not_empty("job", JOB_ID_REMEDY)
 JobId = Annotated[
     str | None,
-    typer.Argument(help="The job's id, or its first characters. Default: the latest.", callback=given_job),
+    typer.Argument(
+        help="The job's id, or its first characters. Default: the current branch's.", callback=given_job
+    ),
 ]
 JobOrTaskId = Annotated[
     str | None,
     typer.Argument(
         metavar="[JOB|TASK]",
-        help="The id of a job or a task, or its first characters. Default: the latest job.",
+        help="The id of a job or a task, or its first characters. Default: the current branch's.",
         callback=given_job,
     ),
 ]
@@ -41,7 +43,7 @@ TaskId = Annotated[
     str | None,
     typer.Argument(
         metavar="TASK",
-        help="The task's id, or its first characters. Default: the only matching task of the latest job.",
+        help="The task's id, or its first characters. Default: the current branch's only matching one.",
         callback=not_empty("TASK", "`convoy tasks` lists the ids"),
     ),
 ]
@@ -83,7 +85,7 @@ ReviewOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="ROLE",
-        help="A role that reviews each change before it lands. Several vote.",
+        help="A role that reviews each change before it is accepted. Several vote.",
         rich_help_panel=Panel.REVIEW,
     ),
 ]

@@ -143,7 +143,7 @@ COMMANDS: Mapping[str, Command | Group] = {
 EVERYDAY: Mapping[str, str] = {
     "init": "Detect how to install and test this project",
     "run": 'Give each goal an agent: convoy run "Add paging" "Fix test_retry"',
-    "status": "Show the latest jobs, and what they need of you",
+    "status": "Show which goals are ready, what needs you, and what comes next",
     "watch": "Follow a job to its end",
     "board": "Watch, answer and decide in the browser",
     "tell": "Send a message to an agent, also after its job has ended",
@@ -153,7 +153,7 @@ EVERYDAY: Mapping[str, str] = {
     "retry": "Continue what has failed or was stopped",
     "diff": "Show the result of a job",
     "apply": "Bring the result into your branch",
-    "undo": "Take back the changes of a job",
+    "undo": "Drop a goal, or take back a whole job",
     "why": "Show who wrote a line, and why",
     "doctor": "Check this machine and the fleet",
 }

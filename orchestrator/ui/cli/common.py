@@ -5,6 +5,7 @@ Results go to stdout, everything else to stderr, so that `-o json` can be piped 
 
 import asyncio
 import os
+import shutil
 import sys
 import textwrap
 from collections import deque
@@ -28,12 +29,14 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.outages import printing_outages
 from codeconvoy.orchestrator.hosting.local.reservations import reserve_stored
+from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.control import JobControl
 
 T = TypeVar("T")
+_GAP = "  "
 
 
 class Output(StrEnum):
@@ -82,16 +85,32 @@ def wrapped(text: str, console: Console, indent: int = 0) -> str:
     return f"\n{' ' * indent}".join(rows)
 
 
-def print_table(names: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
-    """Print rows under the names of their columns. A narrow terminal wraps them.
+def table_width() -> int | None:
+    """Return the columns that a table has; None in a pipe, unless COLUMNS is set."""
+    return shutil.get_terminal_size((0, 0)).columns or None
 
-    A table of rich would then lack whole columns, and cut the ids that are to be copied.
+
+def print_table(names: Sequence[str], rows: Iterable[Sequence[str]], *, cut: str = "") -> None:
+    """Print rows under the names of their columns. A narrow terminal shortens the column `cut`, or wraps.
+
+    A table of rich would then lack whole columns, and cut the ids that are to be copied. A cell after the
+    last column is a note, which gets lines of its own.
     """
-    console, lines = stdout(), [names, *rows]
-    widths = [max(map(cell_len, column)) for column in zip(*lines, strict=True)]
+    console = stdout()
+    lines = [names, *rows]
+    widths = [max(cell_len(line[column]) for line in lines) for column in range(len(names))]
+    room = table_width()
+    if cut and room is not None:
+        excess = sum(widths) + len(_GAP) * (len(widths) - 1) - room
+        widths[names.index(cut)] = max(len(cut), widths[names.index(cut)] - max(0, excess))
     for number, line in enumerate(lines):
-        cells = (cell + " " * (width - cell_len(cell)) for cell, width in zip(line, widths, strict=True))
-        console.print("  ".join(cells).rstrip(), style="" if number else "bold", soft_wrap=True)
+        cells = (fitted(cell, width) for cell, width in zip(line, widths, strict=False))
+        console.print(_GAP.join(cells).rstrip(), style="" if number else "bold", soft_wrap=True)
+        for note in line[len(names) :]:
+            for row in textwrap.wrap(
+                note, room or console.width, initial_indent=_GAP, subsequent_indent=_GAP
+            ):
+                console.print(row, style="dim", soft_wrap=True)
 
 
 def print_json(value: Any) -> None:

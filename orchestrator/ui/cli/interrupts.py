@@ -51,7 +51,7 @@ async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: I
             if not received.done():
                 return watching.result()
             watching.cancel()
-            _report("Stopping the agents, and publishing what has landed. Press Ctrl-C again to skip that.")
+            _report("Stopping the agents, and publishing what is ready. Press Ctrl-C again to skip that.")
             if await cancel_and_wait(fleet, job_id):
                 with suppress(OSError):  # the terminal may be gone
                     if (await watch(job_id)).status is not JobStatus.SUCCEEDED:

@@ -15,7 +15,7 @@ Run many coding agents on one git repository, and get one branch.
 
 {commands}
 
-Without an id, a command takes the latest job.
+Without an id, a command means the result of your current branch.
 `convoy help COMMAND` explains a command, and `convoy help all` lists them all."""
 
 

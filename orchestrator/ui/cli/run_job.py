@@ -22,16 +22,19 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
 from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
-from codeconvoy.orchestrator.ui.cli.watching import exit_with, show_to_end
+from codeconvoy.orchestrator.ui.cli.watching import exit_with, offer_review, show_to_end
+from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 
-_START_UNCHECKED = "Start the agents anyway, and land their changes unchecked until the check passes?"
+_START_UNCHECKED = "Start the agents anyway, and accept their changes unchecked until the check passes?"
 
 
-def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id: str = "") -> JobState:
+def run_spec(
+    spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id: str = "", offers_review: bool = False
+) -> JobState:
     """Submit a job, unless it is the open job `job_id`, and watch it. Exit with 1 unless it succeeds."""
 
     async def begin(fleet: Fleet) -> str:
@@ -61,6 +64,8 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
         terminal_control(preamble.note).attend(spec, job_id) as job,
     ):
         ended = with_fleet(work, prepares=True)
+        if offers_review:
+            offer_review(ended, output, is_verbose=is_verbose)
     if (
         not job_id
         and needs_confirmation(ended)
@@ -68,7 +73,8 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id:
         and typer.confirm(_START_UNCHECKED, err=True)
     ):
         human = replace(spec.human, confirms_unchecked=False)
-        return run_spec(replace(spec, human=human, preflight=False), output, is_verbose=is_verbose)
+        unchecked = replace(spec, human=human, preflight=False)
+        return run_spec(unchecked, output, is_verbose=is_verbose, offers_review=offers_review)
     exit_with(ended)
     return ended
 
@@ -78,13 +84,13 @@ def run_continuation(continuation: Continuation, output: Output, *, is_verbose: 
     if not job_id:
         budget = f", with a budget of {dollars(spec.budget.usd)}" if spec.budget.usd else ""
         subject = (
-            "its work" if (state := continuation.state) is None else f"task {state.task.task_id[:SHORT_ID]}"
+            "its work" if (state := continuation.state) is None else f"goal {goal_id(state.task)[:SHORT_ID]}"
         )
         if not has_live_view(output, is_verbose=is_verbose):
             print_note(
                 f"Job {continuation.job.job_id} takes no more work. A new job continues {subject}{budget}"
             )
-    run_spec(spec, output, is_verbose=is_verbose, job_id=job_id)
+    run_spec(spec, output, is_verbose=is_verbose, job_id=job_id, offers_review=True)
 
 
 def submit_detached(spec: JobSpec, output: Output) -> None:

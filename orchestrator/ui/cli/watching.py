@@ -5,9 +5,12 @@ import os
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 import typer
+from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -25,14 +28,17 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
+from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary, is_worth_review
+from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, printable
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
     everyday_events,
     lasting_notices,
     verbose_events,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
-from codeconvoy.orchestrator.ui.cli.terminal.summary import NAME_WIDTH, summary
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.as_json import gate_json, job_json
+from codeconvoy.orchestrator.views.inbox import goals_now, read_inbox_of
 from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.left_work import draft_commands
@@ -94,7 +100,7 @@ async def show_to_end(
         await _detach(job_id)
     await notifier.finish()
     if output is Output.TEXT:
-        await _print_summary(fleet, ended)
+        await _print_summary(fleet, ended, live, is_new=is_new)
     return ended
 
 
@@ -110,13 +116,31 @@ async def _detach(job_id: str) -> NoReturn:
     raise typer.Exit
 
 
-async def _print_summary(fleet: Fleet, job: JobState) -> None:
+async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None", *, is_new: bool) -> None:
     console = stdout()
+    view = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
+    inbox = None
+    if live is not None or not is_new:  # nothing of a new job can be on the user's branch yet
+        with suppress(ConvoyError, RedisError):  # the job's own summary is still right
+            inbox = await read_inbox_of(fleet, job, Path.cwd())
+    if live is not None:
+        for line in printable(
+            brief_summary(replace(view, timeline=live.timeline), inbox, now_ms(), console), console
+        ):
+            console.print(line)
+        return
     console.print()
-    last = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
     drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
-    for name, value in summary(last, now_ms(), drafts):
+    for name, value in summary(view, now_ms(), drafts, goals_now(view, inbox)):
         console.print(f"{name:<{NAME_WIDTH}}{wrapped(value, console, NAME_WIDTH)}", soft_wrap=True)
+
+
+def offer_review(job: JobState, output: Output, *, is_verbose: bool, waits: bool = True) -> None:
+    """End the summary of the live view with the way to the review. If it `waits`, one key opens that."""
+    if has_live_view(output, is_verbose=is_verbose) and is_worth_review(job):
+        from codeconvoy.orchestrator.ui.cli import reviewing  # slow to import
+
+        reviewing.offer_review(job, reviewing.OFFER_SECONDS if waits else 0)
 
 
 async def _show_pilot(fleet: Fleet, job: JobState, live: "LiveView | None") -> None:
@@ -228,6 +252,7 @@ async def _poll(
 
 def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> None:
     was_down = not terminal_control().is_working
+    began = now_ms()
 
     async def work(fleet: Fleet) -> JobState:
         projection = fleet.jobs()
@@ -240,7 +265,9 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
         with interruptible(job_id):
             return await show_to_end(fleet, job_id, output, is_verbose=is_verbose)
 
-    exit_with(with_fleet(work))
+    ended = with_fleet(work)
+    offer_review(ended, output, is_verbose=is_verbose, waits=ended.updated_at >= began)
+    exit_with(ended)
 
 
 async def _explain_quiet(fleet: Fleet, view: JobView | None, seconds: float) -> tuple[str, bool]:

@@ -217,7 +217,10 @@ async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
     """Show the job until it has ended: a live view on a terminal, else a line now and then."""
     if has_live_view():
         async with live_view() as live:
-            return await follow(fleet, job_id, lambda _, view: live.show(view), is_live=True)
+            ended = await follow(fleet, job_id, lambda _, view: live.show(view), is_live=True)
+        for line in live.last_lines():
+            console.print(line)
+        return ended
     printed_at = 0.0
 
     def show(before: JobView | None, view: JobView) -> None:

@@ -68,20 +68,26 @@ class ToolCalls:
         if notes := await self._client.wait_for_launch(job, WAIT_SECONDS):
             return self._results.starting(job, notes)
         report = await self._client.wait(job, deadline - clock())
-        return self._results.job(report, notes=self._client.take_notes(report.job_id))
+        inbox = await self._client.result_of(report)
+        return self._results.job(report, notes=self._client.take_notes(report.job_id), inbox=inbox)
 
     async def status(self, job: str, task: str, offset: int) -> object:
         if task and not job:
             raise BadInput("job", "it is missing", "Give the job of that task")
         if not job:
             reports = await self._client.jobs()
-            return self._results.jobs(reports, self._client.launches_beside(reports), offset)
+            inbox = None if offset else await self._client.current_result()
+            return self._results.jobs(reports, self._client.launches_beside(reports), offset, inbox)
         if notes := await self._client.wait_for_launch(job, 0):
             return self._results.starting(job, notes)
         report = await self._client.status(job)
-        return self._results.task(report, task) if task else self._results.job(report, offset)
+        if task:
+            return self._results.task(report, task)
+        return self._results.job(report, offset, inbox=await self._client.result_of(report))
 
     async def diff(self, job: str, offset: int) -> object:
+        if not job:
+            return self._results.diff(await self._client.result_diff(), offset)
         if notes := await self._client.wait_for_launch(job, 0):
             return self._results.starting(job, notes)
         return self._results.diff(await self._client.diff(job, with_binary=False), offset)

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.actions.delegation import (
     job_with_text,
     key_of_job,
 )
+from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
@@ -20,7 +21,9 @@ from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
 from codeconvoy.orchestrator.client.launches import Launch, Launches
 from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.client.steering import Steering
-from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job_or_task
+from codeconvoy.orchestrator.views.inbox import Inbox, read_inbox, read_inbox_of
+from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job, find_job_or_task
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -104,6 +107,26 @@ class Delegate(AsyncClient):
         """Return the launches of the jobs that the fleet lacks."""
         known = {report.job_id for report in reports}
         return [launch for launch in self._launches.unfinished() if launch.job_id not in known]
+
+    async def current_result(self) -> Inbox | None:
+        """Return the result of the branch that is checked out in the project."""
+        if not self._control.may_have_jobs:
+            return None
+        async with self._control.visit() as visit:
+            return await read_inbox(visit.fleet, self._directory)
+
+    async def result_of(self, report: JobReport) -> Inbox | None:
+        """Return the result that a job is part of, if it has ended."""
+        if not report.has_ended:
+            return None
+        async with self._control.visit() as visit:
+            job = await find_job(visit.fleet.jobs(), report.job_id)
+            return await read_inbox_of(visit.fleet, job, self._directory)
+
+    async def result_diff(self) -> JobDiff:
+        """Return the diff of the whole result of the branch that is checked out in the project."""
+        async with self._control.visit() as visit:
+            return await read_diff(visit.fleet, None, self._directory, with_binary=False)
 
     async def tell_once(self, task_or_job: str, text: str) -> tuple[str, bool]:
         """Return the job to wait for, and whether it had the text already, so that nothing was sent."""

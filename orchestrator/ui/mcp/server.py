@@ -127,7 +127,7 @@ def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:
 
     @tool
     async def cancel(id: _JobOrTask, reason: str = "") -> str:
-        """Cancel a job, or stop one task. What has landed stays on the branch, and drafts are kept."""
+        """Cancel a job, or stop one task. What is ready stays in the result, and drafts are kept."""
         return await call(lambda calls: calls.cancel(id, reason))
 
 
@@ -141,7 +141,9 @@ def _add_reading_tools(server: MCPServer[None], call: _Call) -> None:
 
     @tool
     async def status(
-        job: Annotated[str, Field(description="A job's id. Without one, the latest jobs are listed.")] = "",
+        job: Annotated[
+            str, Field(description="A job's id. Without one: the branch's result, and the jobs.")
+        ] = "",
         task: Annotated[str, Field(description="A task of the job, to get its texts in full.")] = "",
         offset: _Offset = 0,
     ) -> str:
@@ -149,7 +151,10 @@ def _add_reading_tools(server: MCPServer[None], call: _Call) -> None:
         return await call(lambda calls: calls.status(job, task, offset))
 
     @tool
-    async def diff(job: _JobOrTask, offset: _Offset = 0) -> str:
+    async def diff(
+        job: Annotated[str, Field(description="A job's or goal's id. Default: the branch's result.")] = "",
+        offset: _Offset = 0,
+    ) -> str:
         """Return what a job or one goal has changed so far, as a patch, and what else applying it brings."""
         return await call(lambda calls: calls.diff(job, offset))
 

@@ -4,10 +4,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 from codeconvoy.orchestrator.ui.board.axis import TimeAxis
 from codeconvoy.orchestrator.ui.board.curve import curve_of
+from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import TimelineLane, lanes_of, read_lanes, read_view
 from codeconvoy.orchestrator.ui.board.pages.result import read_result
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
+from codeconvoy.orchestrator.views.inbox import by_job, goals_now
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
 from codeconvoy.orchestrator.views.task_view import TaskView
@@ -39,7 +41,8 @@ async def show(visit: Visit) -> PageView:
     gate = view.observed.gate
     jobs = await visit.jobs()
     continued = continuations(jobs) if job.ended else {}
-    folded = lanes_of(view, LANES_PER_PAGE)
+    goals = goals_now(view, by_job(await read_results(visit)).get(job.job_id) if job.ended else None)
+    folded = lanes_of(view, LANES_PER_PAGE, goals)
     listed = list(filter(FILTERS[chosen], folded))
     paged = Paged.of(len(listed), LANES_PER_PAGE, visit.number("page", 1))
     change_page = Paged.of(len(changes), CHANGES_PER_PAGE, visit.number("changes", 1))
@@ -54,6 +57,7 @@ async def show(visit: Visit) -> PageView:
         "max_failed": MAX_FAILED,
         "continued_by": continued.get(job.job_id),
         "view": view,
+        "goals": goals,
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
         "axis": axis,

@@ -40,7 +40,9 @@ class TimelineLane:
 
     @property
     def status(self) -> str:
-        return self.goal.state if self.goal else self.task.status
+        if self.goal is None:
+            return self.task.status
+        return self.goal.label if self.goal.standing else self.goal.state
 
     @property
     def detail(self) -> str:
@@ -51,12 +53,17 @@ class TimelineLane:
         return self.goal.state.is_open if self.goal else self.task.state.status.is_open
 
 
-def lanes_of(view: JobView, page_size: int) -> list[TimelineLane]:
+def lanes_of(view: JobView, page_size: int, current: Sequence[GoalView] = ()) -> list[TimelineLane]:
     """Return a folded lane for each author, between the job's own first and last tasks.
 
-    If they need several pages, the most urgent goals come first.
+    If they need several pages, the most urgent goals come first. `current` are the goals as they are now on
+    the user's branch.
     """
-    goals = goals_of(view)
+    standings = {goal.goal_id: goal.standing for goal in current}
+    goals = [
+        replace(goal, standing=standings.get(goal.goal_id)) if goal.state is GoalState.LANDED else goal
+        for goal in goals_of(view)
+    ]
     if len(goals) > page_size:
         goals.sort(key=lambda goal: _URGENCY[goal.state])
     of_goals = [

@@ -1,11 +1,12 @@
 """`convoy watch`, `convoy jobs` and `convoy cancel`."""
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
-from codeconvoy.orchestrator.fleet.wording import duration, plain
+from codeconvoy.orchestrator.fleet.wording import clock
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -17,9 +18,11 @@ from codeconvoy.orchestrator.ui.cli.common import (
     terminal_control,
     with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
-from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.cost import spending
+from codeconvoy.orchestrator.views.as_json import goal_json, job_json
+from codeconvoy.orchestrator.views.cost import cents
+from codeconvoy.orchestrator.views.goals import GoalView, progress
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
@@ -27,6 +30,8 @@ from codeconvoy.schemas.job_facts import JobStatus
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.steering import Stopped
+
+_MAX_COUNT_WIDTH = 28
 
 
 def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: VerboseOption = False) -> None:
@@ -45,7 +50,7 @@ def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: Ver
 
 
 def jobs(output: OutputOption = Output.TEXT) -> None:
-    """List all jobs, the latest first.
+    """List all jobs, the latest first, with how many of their goals are ready or applied.
 
     ```sh
     convoy jobs
@@ -54,27 +59,37 @@ def jobs(output: OutputOption = Output.TEXT) -> None:
     """
 
     async def work(fleet: Fleet) -> None:
-        views = await read_job_views(fleet, await fleet.jobs().jobs())
+        from codeconvoy.orchestrator.views.inbox import (
+            by_job,
+            goals_now,
+            read_inboxes,
+        )  # libgit2 is slow to load
+
+        states = await fleet.jobs().jobs()
+        inboxes = by_job(await read_inboxes(fleet, states))
+        views = await read_job_views(fleet, states)
+        listed = [(view, goals_now(view, inboxes.get(view.job.job_id))) for view in views]
         if output is Output.JSON:
-            print_json([job_json(view, now_ms()) for view in views])
+            print_json(
+                [job_json(view, now_ms()) | {"goals": [*map(goal_json, goals)]} for view, goals in listed]
+            )
             return
         length = unique_length([view.job.job_id for view in views])
-        rows = [_row(view, length) for view in views]
-        print_table(("job", "status", "elapsed", "changes", "conflicts", "spent", "goal"), rows)
+        rows = [_row(view, goals, length) for view, goals in listed]
+        print_table(("job", "status", "goals", "time", "spent", "about"), rows, cut="about")
 
     with_fleet(work)
 
 
-def _row(view: JobView, id_length: int) -> tuple[str, ...]:
+def _row(view: JobView, goals: Sequence[GoalView], id_length: int) -> tuple[str, ...]:
     job = view.job
     return (
         job.job_id[:id_length],
         str(view.status),
-        duration(view.elapsed_seconds(now_ms())),
-        str(job.tally.changes),
-        str(job.tally.conflicts),
-        spending(view) or "–",
-        plain(short_goal(goal_of(job.spec))) if job.spec else "",
+        fitted(progress(goals) or "–", _MAX_COUNT_WIDTH).rstrip(),
+        clock(view.elapsed_seconds(now_ms())),
+        cents(view.usd) if view.usd else "–",
+        one_line(short_goal(goal_of(job.spec))) if job.spec else "",
     )
 
 
@@ -87,7 +102,7 @@ def cancel_job(
 ) -> None:
     """Cancel a job, or stop one task.
 
-    Changes that have landed stay on the branch. A stopped task keeps its edits for `convoy retry`, and its
+    Changes that are ready stay in the result. A stopped task keeps its edits for `convoy retry`, and its
     job continues. The exit code is 1 if the job or task has ended in another way.
 
     ```sh

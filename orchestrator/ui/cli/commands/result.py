@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import ApplyOptions, PendingApply, prepare_apply
+from codeconvoy.orchestrator.actions.apply import ApplyOptions, PendingApply, prepare_apply, prepare_changes
 from codeconvoy.orchestrator.actions.apply_plan import describe_commits
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -26,13 +26,14 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
+from codeconvoy.orchestrator.views.inbox import read_result_changes
 from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.errors import BadInput
 
 
 def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:
-    """Show what a job, or one of its goals, has changed.
+    """Show the result of the current branch, or what one job or goal has changed.
 
     The diff includes the job's retries and follow-ups, and ends with the edits of its running agents. If
     `convoy apply` would also merge other work, that work is listed first.
@@ -92,7 +93,7 @@ def apply_job(
         bool, typer.Option("--no-check", help="Merge without running the check, and leave any conflicts.")
     ] = False,
 ) -> None:
-    """Merge the result of a job into the current branch.
+    """Merge the result of the current branch, or of one job, into that branch.
 
     If the merged files have not passed the job's check, it runs first. If they fail it, your branch stays as
     it is, and `convoy update` has the agents adapt their work. The same is true of a conflict at a terminal.
@@ -108,6 +109,9 @@ def apply_job(
     """
 
     async def work(fleet: Fleet) -> PendingApply:
+        if job is None:
+            changes = await read_result_changes(fleet, Path.cwd())
+            return await prepare_changes(fleet, changes, Path.cwd(), squash=squash)
         owner, state = await find_job_or_task(fleet.jobs(), job)
         if state is not None:
             remedy = f"Drop other goals with `convoy undo TASK`, then: convoy apply {owner.job_id[:SHORT_ID]}"

@@ -75,6 +75,7 @@ def run(
             replace(spec, human=replace(spec.human, confirms_unchecked=asks)),
             options.output,
             is_verbose=options.is_verbose,
+            offers_review=True,
         )
 
 

@@ -1,16 +1,21 @@
-"""`convoy status | down`: shows the fleet of this directory, and stops it."""
+"""`convoy status | down`: shows the result of the user's branch and the fleet, and stops the fleet."""
 
 import asyncio
+import sys
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
+from pathlib import Path
+from typing import Annotated
 
 import psutil
+import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain
+from codeconvoy.orchestrator.fleet.wording import duration, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_process, is_up
 from codeconvoy.orchestrator.hosting.local.job_fleet import jobs_of_roles
 from codeconvoy.orchestrator.hosting.local.reservations import (
@@ -25,108 +30,120 @@ from codeconvoy.orchestrator.ui.board.listening import announced_link
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
+    has_live_view,
     print_json,
     print_note,
     stdout,
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
-from codeconvoy.orchestrator.ui.cli.notifications import notifications_of
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
-from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
-from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
+from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row, printable
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines
 from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.goals import GoalState, goals_of
+from codeconvoy.orchestrator.views.inbox import Inbox, inbox_json, main_inbox, read_inboxes
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
-from codeconvoy.orchestrator.views.lookup import continuations
-from codeconvoy.orchestrator.views.titles import goal_of, short_goal
-from codeconvoy.orchestrator.views.undone import UNDONE
-from codeconvoy.schemas.errors import ConvoyError, Unavailable
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import JobStatus
 
 ENDED_SHOWN = 5
 _POLL_SECONDS = 0.1
 _KINDS = {
-    "on_demand": "on demand; it stops after its last job and command",
-    "standing": "standing; `convoy down` stops it",
+    "on_demand": "on demand{process}; it stops after its last job",
+    "standing": "standing{process}; `convoy down` stops it",
     "external": "set by CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
     "stopped": "not running",
 }
-_LINGERING = "on demand, and idle; it stops in {left}, or on `convoy down`"
+_LINGERING = "on demand{process}, and idle; it stops in {left}"
+_OTHER_LINES = 3
+"""The rows of the board and the fleet, and the shell's prompt."""
 
 
-def status(output: OutputOption = Output.TEXT) -> None:
-    """Show the fleet, its open and latest jobs, and anything that waits for you.
+def status(
+    output: OutputOption = Output.TEXT,
+    is_review: Annotated[
+        bool, typer.Option("--review", "-r", help="Read each goal's diff, and drop, tell, open or apply.")
+    ] = False,
+) -> None:
+    """Show the result of your branch: which goals are ready, what needs you, and the next command.
+
+    The results of other branches and the fleet follow, a line each.
 
     ```sh
     convoy status
-    convoy status -o json | jq -r .fleet
+    convoy status --review
+    convoy status -o json | jq -r .result.next
     ```
     """
     settings = load_settings()
-    left, kind = linger_left(settings, print_note), _kind_of(settings)
+    has_jobs = has_fleet(settings) or has_history(settings)
+    if is_review:
+        _review(output, has_jobs=has_jobs)
+        return
+    left = linger_left(settings, print_note)
+    kind = _kind_of(settings)
     process = fleet_process(settings.data) if kind in ("on_demand", "standing") else None
     link = announced_link(settings.data)
-    if output is Output.TEXT:  # before the jobs, which an unhealthy fleet can't list
-        _print_row("fleet", _KINDS[kind] if left is None else _LINGERING.format(left=duration(left)))
-        if process is not None:
-            _print_row("process", f"{process.pid}, up for {duration(time.time() - process.create_time())}")
-            _print_row("logs", str(settings.data / LOGS))
-        if link is not None:
-            _print_row("board", link.to())
-    has_jobs = has_fleet(settings) or has_history(settings)
-    jobs, shown = with_fleet(_read_shown_jobs, may_linger=False) if has_jobs else ((), ())
+    read = partial(_read_results, has_workers=kind != "stopped" and left is None)
     if output is Output.JSON:
+        views, inboxes = with_fleet(read, may_linger=False) if has_jobs else ((), ())
+        current = next((inbox for inbox in inboxes if inbox.is_current), None)
         print_json(
             {
                 "fleet": kind,
                 "stops_in_seconds": left,
                 "pid": process and process.pid,
                 "board": link and link.to(),
-                "jobs": [job_json(view, now_ms()) for view in shown],
+                "jobs": [job_json(view, now_ms()) for view in views],
+                "result": current and inbox_json(current),
+                "other_results": [
+                    inbox_json(inbox) for inbox in inboxes if inbox.is_pending and inbox is not current
+                ],
             }
         )
         return
-    continued = continuations(jobs)
-    for view in shown:
-        for number, line in enumerate(
-            job_lines(view, continued, is_served=kind != "stopped" and left is None)
-        ):
-            _print_row("" if number else view.job.job_id[:SHORT_ID], line)
-    if not shown:
+    try:
+        _print_results(with_fleet(read, may_linger=False)[1] if has_jobs else ())
+    except ConvoyError:  # an unhealthy fleet can't list its jobs
+        if process is not None:
+            _print_row("logs", str(settings.data / LOGS))
+        raise
+    finally:
+        if link is not None:
+            _print_row("board", link.to())
+        described = _KINDS[kind] if left is None else _LINGERING
+        pid = f", process {process.pid}" if process else ""
+        _print_row("fleet", described.format(process=pid, left=duration(left or 0)))
+
+
+def _review(output: Output, *, has_jobs: bool) -> None:
+    if not has_live_view(output):
+        raise BadInput("--review", "it needs a terminal", "Use `convoy diff`, `undo`, `tell` and `apply`")
+    if not has_jobs:
+        raise BadInput("--review", "there is no job yet", "`convoy run` starts one")
+    from codeconvoy.orchestrator.ui.cli.reviewing import review  # slow to import
+
+    review()
+
+
+def _print_results(inboxes: Sequence[Inbox]) -> None:
+    console = stdout()
+    if (main := main_inbox(inboxes)) is None:
         _print_row("jobs", "none")
-
-
-def job_lines(view: JobView, continued: Collection[str], *, is_served: bool) -> Iterator[str]:
-    job = view.job
-    goals = goals_of(view)
-    yield short_goal(goal_of(job.spec)) if job.spec else "refused"
-    progress = headline(view, goals, now_ms(), width=0).plain
-    yield f"{job.status} · {progress}" if job.status is JobStatus.RUNNING else progress
-    if job.published is not None and job.published.commits:
-        yield f"branch {job.published.branch}"
-    unfinished = {goal.task_id for goal in goals if goal.state in (GoalState.FAILED, GoalState.STOPPED)}
-    if job.job_id in continued or (job.ended and unfinished and unfinished.issubset(continued)):
-        yield "continued by a later job"
         return
-    if view.status == UNDONE:
-        return
-    for request in requests_of(view):
-        yield from str(request).splitlines()
-    for notification in notifications_of(job) if job.ended else ():
-        if job.status is not JobStatus.SUCCEEDED:
-            yield short_goal(notification.message)
-        yield from notification.commands
-    if not job.ended:
-        short = job.job_id[:SHORT_ID]
-        yield f"convoy watch {short}" if is_served else f"no fleet works on it: convoy retry {short}"
+    others = list(other_lines([inbox for inbox in inboxes if inbox is not main], console.width))
+    height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize
+    if not main.is_current and main.is_local:
+        console.print("No job has worked for your current branch. The latest result:")
+    lines = inbox_lines(main, now_ms(), console.width, height, can_review=has_live_view())
+    for line in printable([*lines, *others], console):
+        console.print(line)
 
 
 def down() -> None:
     """Stop the fleet of this directory, as Ctrl-C would.
 
-    A fleet on demand first cancels its jobs, which publish what has landed. The jobs of `convoy up` stay
+    A fleet on demand first cancels its jobs, which publish what is ready. The jobs of `convoy up` stay
     open. In both cases, `convoy retry` continues them.
 
     ```sh
@@ -163,18 +180,21 @@ async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
     return await fleet.jobs().jobs()
 
 
-async def _read_shown_jobs(fleet: Fleet) -> tuple[Sequence[JobState], Sequence[JobView]]:
-    """Return all jobs, and views of the open and the latest ones."""
+async def _read_results(fleet: Fleet, *, has_workers: bool) -> tuple[Sequence[JobView], Sequence[Inbox]]:
+    """Return views of the open and the latest jobs, and the results of all branches."""
     jobs = await _read_jobs(fleet)
     shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
-    return jobs, await read_job_views(fleet, shown)
+    inboxes = [
+        replace(inbox, has_workers=has_workers) for inbox in await read_inboxes(fleet, jobs, Path.cwd())
+    ]
+    return await read_job_views(fleet, shown), inboxes
 
 
 async def _cancel_jobs(fleet: Fleet, roles: Collection[str]) -> list[str]:
     """Cancel the jobs that workers of these roles work on. Return how each can be continued."""
     ids = [job.job_id for job in jobs_of_roles(await _read_jobs(fleet), roles)]
     if ids:
-        print_note("Stopping the agents, and publishing what has landed…")
+        print_note("Stopping the agents, and publishing what is ready…")
     ends = await asyncio.gather(*(cancel_and_wait(fleet, job_id) for job_id in ids))
     return [
         (Interrupted.IS_KEPT if has_ended else Interrupted.UNFINISHED).format(job=job_id)
@@ -202,4 +222,4 @@ def _kind_of(settings: Settings) -> str:
 
 
 def _print_row(name: str, value: str) -> None:
-    stdout().print(f"{name:<10}{plain(value)}", soft_wrap=True)
+    stdout().print(named_row(name, plain(value)), soft_wrap=True)

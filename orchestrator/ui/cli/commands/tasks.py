@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_table,
     stderr,
     stdout,
+    table_width,
     terminal_control,
     text_json,
     with_fleet,
@@ -32,7 +33,7 @@ from codeconvoy.orchestrator.views.history.conversations import ModelCall, follo
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import label_of
+from codeconvoy.orchestrator.views.titles import goal_id, label_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.findings import describe_findings
@@ -79,18 +80,19 @@ def tasks(
     if output is Output.JSON:
         print_json([task_json(task) | {"waiting": task.waiting} for task in listed])
         return
-    print_table(
-        ("task", "role", "about", "round", "state", "last trouble"), [_row(task, length) for task in listed]
-    )
+    names: tuple[str, ...] = ("task", "role", "about", "round", "state")
+    if table_width() is None:  # a program reads one line for each task
+        names += ("last trouble",)
+    print_table(names, [_row(task, length) for task in listed], cut="about")
     for line in () if view.job.ended else gate_lines(view.job, view.observed.gate, now_ms()):
-        stdout().print(f"gate: {line}", soft_wrap=True)
+        stdout().print(f"gate: {line}")
 
 
 def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
     state, task = view.state, view.state.task
     why = plain(view.waiting or view.trouble).partition("\n")[0]
     return (
-        task.task_id[:id_length],
+        goal_id(task)[:id_length],
         task.role,
         plain(label_of(state)),
         str(task.round),
@@ -211,7 +213,7 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
 
     async def work(fleet: Fleet) -> tuple[str, Rescued]:
         _, state = await find_task(fleet.jobs(), task, UNFINISHED)
-        return state.task.task_id[:SHORT_ID], await rescue(fleet, state)
+        return goal_id(state.task)[:SHORT_ID], await rescue(fleet, state)
 
     short, done = with_fleet(work, writes=True)
     answer, has_landed = done.answer, done.answer.kind is AnswerKind.LANDED
@@ -228,7 +230,7 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
             }
         )
     elif has_landed:
-        stdout().print(plain(f"landed as change {answer.change}, {done.published}"), soft_wrap=True)
+        stdout().print(plain(f"ready as change {answer.change}, {done.published}"), soft_wrap=True)
         for line in describe_findings(answer.weakened):
             stdout().print(plain(line), soft_wrap=True)
         for path, reason in done.missing.items():

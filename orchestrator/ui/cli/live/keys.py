@@ -1,10 +1,10 @@
-"""The keys of the live view, and its layout in prompt_toolkit. One table gives the bindings and the hints."""
+"""The keys of the live view and the review, and their layout. One table gives the bindings and the hints."""
 
 import os
 import signal
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import partial, singledispatch
 
 from prompt_toolkit.application import Application, get_app
 from prompt_toolkit.buffer import Buffer
@@ -20,6 +20,8 @@ from prompt_toolkit.layout.processors import BeforeInput
 from prompt_toolkit.output import Output
 from rich.text import Text
 
+from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView
+from codeconvoy.orchestrator.ui.cli.live.review import Review
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 
 INPUT_ROWS = 4
@@ -37,10 +39,18 @@ class Key:
     hint: tuple[str, str] | None = None
 
 
-def _keys_of_job(view: LiveView) -> Sequence[Key]:
-    def when(is_possible: Callable[[], object]) -> Callable[[], object]:
-        return lambda: view.page is None and view.prompt is None and is_possible()
+def _without_dialog(view: FullScreenView, is_possible: Callable[[], object]) -> Callable[[], object]:
+    return lambda: view.page is None and view.prompt is None and is_possible()
 
+
+@singledispatch
+def _own_keys(view: FullScreenView) -> Sequence[Key]:
+    raise TypeError(f"{type(view).__name__} has no keys")
+
+
+@_own_keys.register
+def _keys_of_job(view: LiveView) -> Sequence[Key]:
+    when = partial(_without_dialog, view)
     has_choice = when(lambda: len(view.choices) > 1)
     return (
         Key("a", view.ask_for_answer, when(lambda: view.asking), ("a", "answer")),
@@ -53,11 +63,33 @@ def _keys_of_job(view: LiveView) -> Sequence[Key]:
         Key("i", view.open_notes, when(lambda: True), ("i", "notes")),
         # The terminal is raw, so it sends no signals itself.
         Key("c-c", lambda: os.kill(0, signal.SIGINT), when(lambda: True)),
-        Key("c-z", lambda: get_app().exit(result=signal.SIGTSTP), lambda: True),
     )
 
 
-def _keys_of_dialogs(view: LiveView, typed: Buffer) -> Sequence[Key]:
+@_own_keys.register
+def _keys_of_review(view: Review) -> Sequence[Key]:
+    when = partial(_without_dialog, view)
+    always = when(lambda: True)
+    has_choice = when(lambda: len(view.goals) > 1)
+    return (
+        Key("up", partial(view.choose, -1), has_choice, ("↑↓", "choose")),
+        Key("down", partial(view.choose, 1), has_choice),
+        Key("enter", view.enlarge_diff, always, ("Enter", "diff")),
+        Key("pageup", lambda: view.diff.scroll(pages=-1), always),
+        Key("pagedown", lambda: view.diff.scroll(pages=1), always),
+        Key("d", view.ask_to_drop, when(lambda: view.can_drop), ("d", "drop")),
+        Key("t", view.ask_for_message, always, ("t", "tell")),
+        Key("c", view.ask_to_continue, when(lambda: view.can_continue), ("c", "continue")),
+        Key("o", view.open_worktree, always, ("o", "open")),
+        Key("u", view.ask_to_update, when(lambda: view.can_update), ("u", "update")),
+        Key("a", view.ask_to_apply, when(lambda: view.can_apply), ("a", "apply")),
+        Key("q", view.leave, always, ("q", "quit")),
+        Key("escape", view.leave, always),
+        Key("c-c", view.leave, always),
+    )
+
+
+def _keys_of_dialogs(view: FullScreenView, typed: Buffer) -> Sequence[Key]:
     def scroll(rows: int = 0, pages: int = 0) -> None:
         if view.page is not None:
             view.page.scroll(rows, pages)
@@ -85,14 +117,15 @@ def _keys_of_dialogs(view: LiveView, typed: Buffer) -> Sequence[Key]:
         Key("q", go_back, lambda: view.page and not view.prompt),
         Key("escape", go_back, lambda: view.page or view.prompt, ("Esc", "back")),
         Key("c-c", go_back, lambda: view.page or view.prompt),
+        Key("c-z", lambda: get_app().exit(result=signal.SIGTSTP), lambda: True),
     )
 
 
-def _is_typing(view: LiveView) -> bool:
+def _is_typing(view: FullScreenView) -> bool:
     return view.prompt is not None and not view.prompt.is_confirmation
 
 
-def _bindings(view: LiveView, keys: Sequence[Key]) -> KeyBindings:
+def _bindings(view: FullScreenView, keys: Sequence[Key]) -> KeyBindings:
     def press(key: Key, _: KeyPressEvent) -> None:
         view.message = Text()
         key.action()
@@ -115,11 +148,13 @@ def _hints(keys: Sequence[Key], width: int) -> list[Text]:
     return lines
 
 
-def application(view: LiveView, output: Output, keyboard: Input | None = None) -> Application[signal.Signals]:
+def application(
+    view: FullScreenView, output: Output, keyboard: Input | None = None
+) -> Application[signal.Signals]:
     """Return the application of a view. It ends only with a signal, which its caller then delivers."""
     is_typing = Condition(partial(_is_typing, view))
     typed = Buffer(read_only=~is_typing, on_text_changed=lambda buffer: setattr(view, "draft", buffer.text))
-    keys = (*_keys_of_job(view), *_keys_of_dialogs(view, typed))
+    keys = (*_own_keys(view), *_keys_of_dialogs(view, typed))
 
     def formatted(lines: list[Text]) -> ANSI:
         with view.console.capture() as capture:

@@ -1,4 +1,4 @@
-"""Gives the terminal to the live view while this process is in the foreground, and takes it back unharmed.
+"""Gives the terminal to a view while this process is in the foreground, and takes it back unharmed.
 
 The view is on the alternate screen: a terminal rewraps its normal screen when it is resized, and moves lines
 into the scrollback, where no program can erase them.
@@ -7,9 +7,11 @@ into the scrollback, where no program can erase them.
 import asyncio
 import io
 import os
+import select
 import signal
 import sys
 import termios
+import tty
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, redirect_stderr, redirect_stdout, suppress
 
@@ -19,20 +21,34 @@ from rich.console import Console
 
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.ui.cli.common import PRINTED_NOTES, print_note, wrapped
+from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 
 FOREGROUND_POLL_SECONDS = 0.2
+_KEY_BYTES = 32
+"""Enough for the whole sequence of an arrow or a function key."""
+
+
+def own_console() -> Console:
+    """Return a console that stays on the terminal while a view holds all other output back."""
+    return Console(file=sys.stdout, highlight=False, markup=False, emoji=False)
 
 
 @asynccontextmanager
 async def live_view(steering: Steering | None = None) -> AsyncIterator[LiveView]:
-    """Yield a view, and print its last state at the end. Without `steering`, no key changes the job."""
-    console = Console(file=sys.stdout, highlight=False, markup=False, emoji=False)
-    view = LiveView(console, steering, PRINTED_NOTES)
+    """Yield the live view of a job. Without `steering`, no key changes the job."""
+    view = LiveView(own_console(), steering, PRINTED_NOTES)
+    async with full_screen(view):
+        yield view
+
+
+@asynccontextmanager
+async def full_screen(view: FullScreenView) -> AsyncIterator[asyncio.Task[None]]:
+    """Show a view as soon as it has content. The task that is yielded ends early if the terminal is gone."""
     showing = asyncio.create_task(_show(view, application(view, output=create_output(sys.stdout))))
     try:
-        yield view
+        yield showing
         await view.finish_actions()
     finally:
         showing.cancel()
@@ -41,12 +57,26 @@ async def live_view(steering: Steering | None = None) -> AsyncIterator[LiveView]
         for text in view.close():
             with suppress(OSError):  # the terminal may be gone
                 print_note(text)
-    for line in view.last_lines():
-        console.print(line)
 
 
-async def _show(view: LiveView, app: Application[signal.Signals]) -> None:
-    await view.has_job.wait()
+def read_key(seconds: float) -> str:
+    """Return the key that is pressed within some time; empty if there is none, or if it is Ctrl-C."""
+    if not _is_in_foreground():
+        return ""
+    with suppress(KeyboardInterrupt, OSError, termios.error):
+        keyboard = sys.stdin.fileno()
+        before = termios.tcgetattr(keyboard)
+        try:
+            tty.setcbreak(keyboard)  # it also discards what was typed ahead
+            if select.select([keyboard], [], [], seconds)[0]:
+                return os.read(keyboard, _KEY_BYTES).decode(errors="replace")
+        finally:
+            termios.tcsetattr(keyboard, termios.TCSADRAIN, before)
+    return ""
+
+
+async def _show(view: FullScreenView, app: Application[signal.Signals]) -> None:
+    await view.has_content.wait()
     with suppress(EOFError, OSError, termios.error):  # the terminal is gone
         while True:
             while not _is_in_foreground():  # noqa: ASYNC110 - `fg` sends no signal to a running process
@@ -66,7 +96,7 @@ def _is_in_foreground() -> bool:
 
 
 @contextmanager
-def _holding_output(view: LiveView) -> Iterator[None]:
+def _holding_output(view: FullScreenView) -> Iterator[None]:
     """Show all other output in the view, and print it when the normal screen is back."""
     view.output = io.StringIO()
     try:

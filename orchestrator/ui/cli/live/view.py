@@ -1,25 +1,25 @@
 """The state of the live view: the job, the chosen goal, and an open page or prompt."""
 
 import asyncio
-import io
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from collections.abc import Coroutine, Iterable, Sequence
 
 from redis.exceptions import RedisError
 from rich.console import Console
 from rich.text import Text
+from typing_extensions import override
 
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, plain
+from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView, InputRequest
 from codeconvoy.orchestrator.ui.cli.live.page import Page
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.views.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.history.conversations import follow_transcript
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.orchestrator.views.timeline import Timeline
+from codeconvoy.orchestrator.views.titles import goal_id, subject_of
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.added_goals import listed_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -27,53 +27,26 @@ from codeconvoy.schemas.job.task_commands import takes_messages
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 
-_ASCII = str.maketrans("✓✗◐●◆■○↶›↑↓·…“”", '+x<*>#o->^v|~""')
 _ENTRY_STYLES = {EntryKind.PROMPT: "yellow", EntryKind.TOOL: "cyan", EntryKind.OUTPUT: "dim"}
 _NOTES_SHARE = 4
 """Notes take at most the terminal's height divided by this."""
 
 
-@dataclass(frozen=True, slots=True)
-class InputRequest:
-    """A request for a text, or for a confirmation."""
-
-    label: str
-    send: Callable[[str], Awaitable[str]]
-    """Acts on the text, and returns the outcome for the user."""
-    is_confirmation: bool = False
-
-
-class LiveView:
+class LiveView(FullScreenView):
     """Lays the view out, and passes the user's actions to `Steering`."""
 
     def __init__(self, console: Console, steering: Steering | None, notes: Iterable[str] = ()) -> None:
-        self.console, self.steering, self._notes = console, steering, list(notes)
-        self.output = io.StringIO()
-        """All that the command has printed while the view is shown."""
-        self.has_job, self.detached = asyncio.Event(), asyncio.Event()
-        self.page: Page | None = None
-        self.prompt: InputRequest | None = None
-        self.draft = ""
-        """The text that is being typed."""
-        self.message = Text()
-        """The outcome of the last action."""
+        super().__init__(console)
+        self.steering = steering
+        self.detached = asyncio.Event()
         self.goals: Sequence[GoalView] = ()
+        self._notes = list(notes)
         self._job: JobView | None = None
         self._version: object = None
         self._chosen = ""
-        self._redraw: Callable[[], None] | None = None
         self._following: asyncio.Task[None] | None = None
-        self._actions: set[asyncio.Task[None]] = set()
 
     # What is shown
-
-    @contextmanager
-    def shown(self, redraw: Callable[[], None]) -> Iterator[None]:
-        self._redraw = redraw
-        try:
-            yield
-        finally:
-            self._redraw = None
 
     def show(self, job: JobView) -> None:
         version = job.job.facts, job.observed, job.timeline and job.timeline.job.facts
@@ -81,17 +54,22 @@ class LiveView:
             self._version, self.goals = version, goals_of(job)
         self._job = job
         if not job.job.ended:
-            self.has_job.set()
+            self.has_content.set()
         self._changed()
 
+    @override
     def lines(self, width: int, height: int) -> list[Text]:
         if self.page is not None:
             return self.page.lines(self.console, width, height)
         if self._job is None:
             return []
         rows = self._latest_notes(width, height // _NOTES_SHARE)
-        chosen = self.chosen.task_id if self.chosen and self.steering else ""
+        chosen = self.chosen.goal_id if self.chosen and self.steering else ""
         return rows + screen(self._job, self.goals, now_ms(), width, max(1, height - len(rows)), chosen)
+
+    @property
+    def timeline(self) -> Timeline | None:
+        return self._job.timeline if self._job else None
 
     def last_lines(self) -> list[Text]:
         """Return the screen that stays in the scrollback; none if the job goes on, since it would get old."""
@@ -99,15 +77,6 @@ class LiveView:
             return []
         width, height = self.console.size
         return self.printable(screen(self._job, self.goals, now_ms(), width, max(1, height - 1)))
-
-    def printable(self, lines: list[Text]) -> list[Text]:
-        if not self.console.options.ascii_only:
-            return lines
-        lines = [line.copy() for line in lines]
-        for line in lines:
-            # Each character is replaced by one, so the styles stay in place and no line grows.
-            line.plain = line.plain.translate(_ASCII).encode("ascii", "replace").decode()
-        return lines
 
     def _all_notes(self) -> list[str]:
         return [*self._notes, *plain(self.output.getvalue()).splitlines()]
@@ -122,10 +91,6 @@ class LiveView:
                     return rows or wrapped[:height]
                 rows = wrapped + rows
         return rows
-
-    def _changed(self) -> None:
-        if self._redraw is not None:
-            self._redraw()
 
     # What is possible
 
@@ -173,10 +138,12 @@ class LiveView:
         if self.page is None and self.prompt is None:
             self.page = Page(title, [text], follows=False)
 
+    @override
     def go_back(self) -> None:
         if self._following is not None:
             self._following.cancel()
-        self.page = self.prompt = self._following = None
+        self._following = None
+        super().go_back()
 
     def open_notes(self) -> None:
         self.page = Page("Notes", map(Text, self._all_notes()))
@@ -207,7 +174,9 @@ class LiveView:
             assert steering is not None, "goals are chosen only with it"
             sent = await steering.tell(task_id, text, is_answer=True, question=question.number)
             if sent.successor is not None:
-                raise ConvoyError(f"the job has ended. Continue it: convoy answer {task_id[:SHORT_ID]}")
+                raise ConvoyError(
+                    f"the job has ended. Continue it: convoy answer {goal_id(state.task)[:SHORT_ID]}"
+                )
             return "The agent has your answer"
 
         texts = (Text(plain(text)) for text in (question.preamble, question.text) if text)
@@ -222,7 +191,7 @@ class LiveView:
         async def send(_: str) -> str:
             stopped = await steering.cancel(task_id, waits=False)
             assert isinstance(stopped, Stopped), "the id is a task's"
-            resume = f"Its edits are kept. To continue it: convoy retry {task_id[:SHORT_ID]}"
+            resume = f"Its edits are kept. To continue it: convoy retry {goal_id(state.task)[:SHORT_ID]}"
             return resume if stopped.is_stopped else stopped.summary
 
         title = fitted(one_line(subject_of(state.task)), self.console.width // 2).rstrip()
@@ -238,21 +207,6 @@ class LiveView:
 
         self.prompt = InputRequest("New goal: ", send)
 
-    def submit(self, text: str) -> None:
-        """Send the text of the open prompt in the background."""
-        if (prompt := self.prompt) is not None:
-            self.message = Text("Sending…", "dim")
-            self._actions.add(action := asyncio.create_task(self._send(prompt, text)))
-            action.add_done_callback(self._actions.discard)
-
-    async def _send(self, prompt: InputRequest, text: str) -> None:
-        try:
-            self.message = Text(one_line(await prompt.send(text)), "green")
-        except (ConvoyError, RedisError) as error:
-            self.message = Text("That has failed. See the note above", "red")
-            self.output.write(f"Error: {error}\n" + (f"Your text: {text}\n" if text else ""))
-        self._changed()
-
     async def until_detached(self, following: Coroutine[None, None, JobState]) -> JobState | None:
         """Return the job at its end; None if the user detaches before."""
         watch, detach = asyncio.create_task(following), asyncio.create_task(self.detached.wait())
@@ -262,13 +216,3 @@ class LiveView:
         finally:
             watch.cancel()
             detach.cancel()
-
-    async def finish_actions(self) -> None:
-        await asyncio.gather(*self._actions)
-
-    def close(self) -> list[str]:
-        """End the work in the background. Return a note on a text that was being typed."""
-        self.go_back()
-        for action in self._actions:
-            action.cancel()
-        return [f"Not sent: {self.draft}"] if self.draft.strip() else []

@@ -4,16 +4,36 @@ from collections import Counter
 from collections.abc import Sequence
 
 from rich.cells import cell_len, set_cell_size
+from rich.console import Console
+from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.schemas.excerpts import without_colours
 
+NAME_WIDTH = 10
+"""The width of the column that names the rows of a summary."""
+_ASCII = str.maketrans("✓✗◐●◆■○↶›↑↓·…“”─", '+x<*>#o->^v|~""-')
 _MAX_CHARS = 1_000
 """More than any terminal shows in a line."""
 
 
 def one_line(text: str) -> str:
     return plain(" ".join(without_colours(text[:_MAX_CHARS]).split()))
+
+
+def named_row(name: str, value: str) -> Text:
+    return Text.assemble((f"{name:<{NAME_WIDTH}}", "dim"), value)
+
+
+def printable(lines: list[Text], console: Console) -> list[Text]:
+    """Return lines with only the characters that a console's encoding has."""
+    if not console.options.ascii_only:
+        return lines
+    lines = [line.copy() for line in lines]
+    for line in lines:
+        # Each character is replaced by one, so the styles stay in place and no line grows.
+        line.plain = line.plain.translate(_ASCII).encode("ascii", "replace").decode()
+    return lines
 
 
 def fitted(line: str, width: int) -> str:

@@ -6,14 +6,14 @@ from codeconvoy.orchestrator.fleet.wording import counted, duration, plain, shor
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes
+from codeconvoy.orchestrator.ui.cli.terminal.goal_table import ID_CHARS
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
-from codeconvoy.orchestrator.ui.cli.terminal.screen import ID_CHARS
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of, progress
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import label_of, short_goal, subject_of
+from codeconvoy.orchestrator.views.titles import label_of, reason_of, short_goal, subject_of
 from codeconvoy.orchestrator.views.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
@@ -87,8 +87,8 @@ def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
             continue
         if goal.task_id and _milestone(goal) not in ("", known.get(goal.task_id)):
             edited = f"{counted(files, 'file')} edited, " if (files := _files_edited(goal)) else ""
-            reason = short_line(one_line(goal.reason))
-            yield f"{goal.task_id[:ID_CHARS]} {one_line(short_goal(goal.title))} · {edited}{reason}"
+            reason = short_line(one_line(goal.phrase))
+            yield f"{goal.goal_id[:ID_CHARS]} {one_line(short_goal(goal.title))} · {edited}{reason}"
     yield from _delays(before.job if before else None, view.job, of_goals=False)
     yield from _new_requests(before, view)
     yield from _job_end(before, view)
@@ -130,7 +130,8 @@ def _new_requests(before: JobView | None, view: JobView) -> Iterator[str]:
 
 def _job_end(before: JobView | None, view: JobView) -> Iterator[str]:
     if (job := view.job).status is not (before.job.status if before else JobStatus.RUNNING):
-        yield f"job {job.status}" + (f": {short_line(job.reason)}" if job.reason else "")
+        reason = reason_of(job, progress(goals_of(view))) if job.reason else ""
+        yield f"job {job.status}" + (f": {short_line(reason)}" if reason else "")
 
 
 def verbose_events(before: JobView | None, view: JobView) -> Iterator[str]:

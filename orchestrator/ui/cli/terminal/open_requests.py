@@ -13,9 +13,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.titles import short_goal, subject_of
+from codeconvoy.orchestrator.views.titles import goal_id, short_goal, subject_of
 from codeconvoy.schemas.job.campaign.progress import Pilot
-from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.reasons import short_form
 
 _INDENT = "  "
@@ -46,15 +46,20 @@ def requests_of(view: JobView) -> list[Request]:
         commands = (f'{diff}, and convoy tell {job} "RULE"', f"convoy approve {job}, or convoy cancel {job}")
         requests.append(Request("The pilot is done, and the campaign waits for you", (status,), commands))
     for task_id, state in view.job.tasks.items():
-        if state.status is TaskStatus.ASKING and (question := state.question) is not None:
-            task, text = task_id[:SHORT_ID], tuple(filter(None, (question.preamble, question.text)))
-            heading, answer = f"The agent of “{subject_of(state.task)}” asks", f'convoy answer {task} "…"'
-            requests.append(Request(heading, text, (answer,), is_question=True))
+        if state.status is TaskStatus.ASKING and state.question is not None:
+            requests.append(request_of_question(state))
         elif awaits_resolution(state):
             heading = f"“{subject_of(state.task)}” conflicts with other work"
             show = f"convoy conflicts show {task_id[:SHORT_ID]}"
             requests.append(Request(heading, (short_form(state.why),), (show,)))
     return requests
+
+
+def request_of_question(state: TaskState) -> Request:
+    assert state.question is not None, "the task asks"
+    text = tuple(filter(None, (state.question.preamble, state.question.text)))
+    answer = f'convoy answer {goal_id(state.task)[:SHORT_ID]} "…"'
+    return Request(f"The agent of “{subject_of(state.task)}” asks", text, (answer,), is_question=True)
 
 
 def request_of_decision(decision: OpenDecision) -> Request:

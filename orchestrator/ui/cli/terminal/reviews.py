@@ -39,4 +39,4 @@ def review_summary(job: JobState) -> str:
     authors = {state.author for state in job.tasks.values() if state.author}
     accepted = sum(bool(job.tasks[author].changed) for author in authors)
     votes = f"{counted(job.tally.approvals, 'approval')}, {counted(job.tally.rejections, 'rejection')}"
-    return f"{accepted} of {counted(len(authors), 'change')} accepted and landed; {votes}"
+    return f"{accepted} of {counted(len(authors), 'change')} accepted; {votes}"

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.cost import cost_line
+from codeconvoy.orchestrator.views.goals import GoalView, goals_of, progress
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
@@ -22,7 +23,6 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode
 from codeconvoy.workers.git.source import Remote, locate
 
-NAME_WIDTH = 10
 TESTS_SHOWN = 10
 TROUBLES_SHOWN = 3
 FILES_SHOWN = 10
@@ -37,15 +37,18 @@ _MERGED = {
 }
 
 
-def summary(view: JobView, now: int, drafts: Sequence[tuple[str, str]] = ()) -> Iterator[tuple[str, str]]:
+def summary(
+    view: JobView, now: int, drafts: Sequence[tuple[str, str]] = (), goals: Sequence[GoalView] = ()
+) -> Iterator[tuple[str, str]]:
     """Yield the name and the value of each row: what is on the job's branch, and why the rest is not.
 
-    `drafts` has a goal and a command for each task that has left edits.
+    `drafts` has a goal and a command for each task that has left edits. `goals` are the job's goals as they
+    are now on the user's branch, if that is known.
     """
     job = view.job
     yield "job", job.job_id
     yield "status", str(view.status)
-    yield "reason", plain(reason_of(job))
+    yield "reason", plain(reason_of(job, progress(goals or goals_of(view))))
     yield from _commands(job)
     if job.spec is not None and job.spec.plan_only and job.planned is not None:
         yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"

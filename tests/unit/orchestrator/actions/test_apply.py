@@ -319,7 +319,7 @@ def test_diff_names_every_file_that_apply_then_changes(jobs, tmp_path, where):
     git(repo, "commit", "--amend", "--no-edit")
     git(repo, "switch", "main")
     tree = tmp_path / "clone" if where == "clone" else repo
-    shown, head = diff(jobs, None, tmp_path if where == "elsewhere" else tree), git(tree, "rev-parse", "HEAD")
+    shown, head = diff(jobs, job, tmp_path if where == "elsewhere" else tree), git(tree, "rev-parse", "HEAD")
     assert (shown.files, shown.other_jobs) == (("c.txt",), (rejected.job_id,))
     assert [extra.rpartition(", in ")[2] for extra in shown.extras] == ["a.txt", "slipped.txt"]
     assert applied(jobs, job, tree).other_jobs == shown.other_jobs
@@ -530,12 +530,13 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
     ids=["alone", "all", "nothing", "script"],
 )
 def test_a_terminal_is_asked_about_other_jobs_and_a_script_is_told(jobs, monkeypatch, capsys, typed, gets):
-    other, _ = run(jobs, "b.txt", "2\n"), run(jobs, "c.txt", "3\n")
+    other = run(jobs, "b.txt", "2\n")
+    job = run(jobs, "c.txt", "3\n")
     monkeypatch.chdir(jobs.repo)
     monkeypatch.setattr(result, "with_fleet", lambda work: jobs.wait(work(jobs.fleet)))
     monkeypatch.setattr(result, "is_attended", lambda: typed is not None)
     monkeypatch.setattr("sys.stdin", io.StringIO(typed))
     with suppress(typer.Abort):
-        result.apply_job()
+        result.apply_job(job.job_id if typed else None)  # without an id, the whole result is meant
     assert texts_of(jobs.repo, "main").keys() - FILES.keys() == gets
     assert f"job {other.job_id[:8]}" in capsys.readouterr().err

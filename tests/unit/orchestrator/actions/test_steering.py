@@ -108,7 +108,7 @@ def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
             "rest",
         }
         assert [goal.reason.endswith(" (too slow)") for goal in goals_of(JobView(job))] == [0, 1, 1, 1, 0]
-        assert "had landed" in (await cancel_task(fleet, "one")).summary
+        assert "had finished" in (await cancel_task(fleet, "one")).summary
         for name, reason in (("one", "is done"), ("last", "it needs 'two'")):
             with pytest.raises(BadInput, match=reason):
                 await retry_task(fleet, name)

@@ -8,10 +8,11 @@ import pytest
 
 from codeconvoy.orchestrator.actions import retry as retrying
 from codeconvoy.orchestrator.actions.retry import plan_retry, retry_task
+from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.undo import undo
 from codeconvoy.orchestrator.views.inbox import Inbox, read_inbox, read_result_changes
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.lookup import find_job, find_task
+from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
@@ -40,7 +41,7 @@ def states(jobs: DailyJobs) -> dict[str, str]:
 
 def drop(jobs: DailyJobs, title: str) -> None:
     (goal,) = (goal for goal in inbox_of(jobs).goals if goal.title == title)
-    job, state = jobs.wait(find_task(jobs.fleet.jobs(), goal.goal_id))
+    job, state = jobs.wait(find_job_or_task(jobs.fleet.jobs(), goal.drop_id))
     jobs.wait(undo(jobs.fleet, job, (), state))
 
 
@@ -64,7 +65,7 @@ def test_the_goals_of_several_jobs_are_one_result_until_git_has_them(jobs, way):
     jobs.run("c.txt", "3\n")
     inbox = inbox_of(jobs)
     assert states(jobs) == {"c.txt": "ready"}
-    assert [goal.result for goal in inbox.goals_in(inbox.views[0])] == ["applied"]
+    assert [goal.result for goal in inbox.goals_of_job(inbox.views[0].job.job_id)] == ["applied"]
 
 
 def test_only_the_goal_that_conflicts_with_a_commit_says_so(jobs):
@@ -144,3 +145,16 @@ def test_a_dropped_goal_comes_back_under_its_id_if_it_is_retried(jobs, monkeypat
     jobs.wait(jobs.fleet.do("second", jobs.wait(retry_task(jobs.fleet, ids[1])).successor))
     assert [goal.goal_id for goal in inbox_of(jobs).kept_goals] == ids
     assert inbox_of(jobs).progress == "3 of 3 ready"
+
+
+def test_dropping_a_stopped_follow_up_spares_the_earlier_work_of_its_goal(jobs):
+    failing = set()
+    job = run_with_failures(jobs, failing)
+    goal_id = inbox_of(jobs).goals[0].goal_id
+    failing.add("a.txt")
+    jobs.wait(jobs.fleet.do("second", jobs.wait(tell(jobs.fleet, goal_id, "More")).successor))
+    assert inbox_of(jobs).goals[0].detail.startswith("ready; follow-up failed")
+    drop(jobs, "a.txt")
+    assert inbox_of(jobs).progress == "3 of 3 ready"
+    assert inbox_of(jobs).next_command == "convoy apply"
+    assert git(jobs.repo, "show", f"{job.published.branch}:a.txt") == "new"

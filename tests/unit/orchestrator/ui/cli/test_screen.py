@@ -118,7 +118,7 @@ def test_the_summary_names_a_goal_by_its_text():
     world.answer(prices, result=RATES)
     cast(world, StopRequested(task_id=prices.task_id, by="ann", reason=""))
     job = replace(world.state, reason="0 of 1 tasks done; goal 1: stopped by ann")
-    assert dict(summary(JobView(job), 0))["reason"] == "0 of 1 tasks done; “Show prices”: stopped by ann"
+    assert dict(summary(JobView(job), 0))["reason"] == "0 of 1 ready; “Show prices”: stopped by ann"
 
 
 def test_the_line_of_a_goal_shows_a_loop_once():
@@ -141,7 +141,7 @@ def test_a_pipe_gets_a_line_for_each_new_state_of_a_goal():
         [f"{paging.task_id[:6]} Add paging · reading a.py"],
         [],
         [
-            f"{paging.task_id[:6]} Add paging · landed, 1 file",
+            f"{paging.task_id[:6]} Add paging · ready, 1 file",
             f"{prices.task_id[:6]} Show prices · asks you",
             f"The agent of “Show prices” asks\n  There are two.\n  Which rate?\n"
             f'  convoy answer {prices.task_id[:8]} "…"',

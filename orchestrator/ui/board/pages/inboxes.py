@@ -1,0 +1,22 @@
+"""Reads the results of the user's branches for pages, and again only if a log or a branch has moved."""
+
+import asyncio
+from collections.abc import Sequence
+from functools import partial
+
+from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.orchestrator.views.inbox import Inbox, read_inboxes
+from codeconvoy.orchestrator.views.user_branch import UserRepository
+
+BUSY_MS = 2_000
+"""The age that results may reach while agents work, and the logs move all the time."""
+
+
+async def read_results(visit: Visit) -> Sequence[Inbox]:
+    jobs = await visit.jobs()
+    repositories = sorted({job.spec.repository for job in jobs if job.spec})
+    tips = await asyncio.to_thread(lambda: [UserRepository(name).tips() for name in repositories])
+    ended = [job for job in jobs if job.ended]
+    moment = visit.offsets if len(ended) == len(jobs) else visit.fleet.now() // BUSY_MS
+    version = moment, len(jobs), len(ended), tuple(tips)
+    return await visit.session.cached("results", version, partial(read_inboxes, visit.fleet, jobs))

@@ -1,0 +1,106 @@
+"""Lays goals out as a table: in the live view, in the summary, in `convoy status` and in the review."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from rich.cells import cell_len
+from rich.text import Text
+
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
+from codeconvoy.orchestrator.views.cost import cents
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState
+
+MARKS = {
+    GoalState.NEEDS_YOU: ("?", "bold yellow"),
+    GoalState.FAILED: ("✗", "red"),
+    GoalState.SENT_BACK: ("◐", "yellow"),
+    GoalState.WORKING: ("●", "cyan"),
+    GoalState.LANDING: ("◆", "blue"),
+    GoalState.STOPPED: ("■", "dim"),
+    GoalState.UNDONE: ("↶", "dim"),
+    GoalState.LANDED: ("✓", "green"),
+    GoalState.DONE: ("✓", "green"),
+    GoalState.WAITING: ("○", "dim"),
+}
+"""The sign and the style of each state. The signs tell the states apart without colours."""
+ID_CHARS = 6
+# A goal whose state was overtaken has the sign and the urgency of the nearest one.
+_NEAREST = {
+    ResultState.NEEDS_YOU: GoalState.NEEDS_YOU,
+    ResultState.CONFLICTS: GoalState.FAILED,
+    ResultState.STOPPED: GoalState.STOPPED,
+    ResultState.READY: GoalState.LANDED,
+    ResultState.APPLIED: GoalState.DONE,
+    ResultState.DROPPED: GoalState.UNDONE,
+}
+_URGENCY = {state: rank for rank, state in enumerate(GoalState)}
+_WIDTH_FOR_IDS = 30
+_WIDTH_FOR_ROLES = 100
+_MAX_ROLE_WIDTH = 16
+_GAP = "  "
+
+
+def goal_lines(
+    goals: Sequence[GoalView], width: int, height: int, chosen: str = "", *, is_live: bool = False
+) -> list[Text]:
+    """Return a line for each goal. If they don't fit, show the most urgent ones, and count the rest.
+
+    The goal whose id is `chosen` is marked, and never left out. If the table `is_live`, its columns don't
+    move when the states change.
+    """
+    if len(goals) <= height:
+        return _table(goals, width, chosen, is_live)
+    states = [_shown_state(goal) for goal in goals]
+    ranked = sorted(range(len(goals)), key=lambda index: _URGENCY[states[index]])
+    room = max(0, height - 1)
+    # Many failures must not hide all agents that are still spending money.
+    failed = [index for index in ranked if states[index] is GoalState.FAILED]
+    surplus = set(failed[max(1, room // 3) :])
+    ranked.sort(key=lambda index: _URGENCY[GoalState.STOPPED if index in surplus else states[index]])
+    ranked.sort(key=lambda index: not chosen or goals[index].goal_id != chosen)
+    hidden = Counter(goals[index].label for index in sorted(ranked[room:], key=lambda i: _URGENCY[states[i]]))
+    counts = ", ".join(f"{count} {label}" for label, count in hidden.items())
+    more = Text(f"  … {counted(hidden.total(), 'other')}: {counts}", "dim")
+    return [*_table([goals[index] for index in sorted(ranked[:room])], width, chosen, is_live), more]
+
+
+def _shown_state(goal: GoalView) -> GoalState:
+    return _NEAREST[goal.result] if goal.standing else goal.state
+
+
+def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) -> list[Text]:
+    if not goals:
+        return []
+    titles = [one_line(goal.title) for goal in goals]
+    roles = [one_line(goal.role) for goal in goals]
+    phrases = [one_line(goal.phrase) for goal in goals]
+    costs = [cents(usd) if (usd := goal.usd) else "" for goal in goals]
+    has_roles = width >= _WIDTH_FOR_ROLES and len(set(roles)) > 1
+    role_width = min(_MAX_ROLE_WIDTH, max(map(cell_len, roles))) if has_roles else 0
+    cost_width = max(map(len, costs))
+    id_width = ID_CHARS if width >= _WIDTH_FOR_IDS else 0
+    others = (role_width, cost_width, id_width)
+    room = width - len("  ● ") - len(_GAP) - sum(len(_GAP) + column for column in others if column)
+    longest_phrase = room if is_live else max(map(cell_len, phrases))
+    title_width = min(max(map(cell_len, titles)), max(room * 9 // 20, room - longest_phrase))
+    phrase_width = min(longest_phrase, room - title_width)
+    lines = []
+    for goal, title, role, phrase, cost in zip(
+        goals, fitted_distinctly(titles, title_width), roles, phrases, costs, strict=True
+    ):
+        mark, style = MARKS[_shown_state(goal)]
+        if goal.result is ResultState.APPLIED:
+            style = "dim"
+        cells = (
+            (title, title_width, ""),
+            (role, role_width, "dim"),
+            (phrase, phrase_width, style),
+            (cost.rjust(cost_width), cost_width, ""),
+            (goal.goal_id[:ID_CHARS], id_width, "dim"),
+        )
+        row = Text(_GAP).join(Text(fitted(text, size), style) for text, size, style in cells if size > 0)
+        pointer = "› " if chosen and goal.goal_id == chosen else "  "
+        lines.append(Text.assemble((pointer, "bold"), (mark, style), " ", row))
+        lines[-1].rstrip()
+    return lines

@@ -1,0 +1,94 @@
+"""Formats the results of the user's branches, for `convoy status`."""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from rich.text import Text
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, clock, counted
+from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line
+from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, named_row, one_line
+from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
+from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_question, requests_of
+from codeconvoy.orchestrator.views.cost import spending
+from codeconvoy.orchestrator.views.goals import ResultState
+from codeconvoy.orchestrator.views.inbox import Inbox
+
+REVIEW_COMMAND = "convoy status --review"
+OTHERS_SHOWN = 5
+_LEAST_GOAL_LINES = 6
+
+
+def title_line(inbox: Inbox, width: int) -> Text:
+    """Return the user's branch, the count of its goals, and the branch that holds the result."""
+    parts = [Text(one_line(inbox.branch), "bold"), Text(inbox.progress or "no goals")]
+    if inbox.result_branch:
+        parts.append(Text(one_line(inbox.result_branch), "dim"))
+    line = Text(" · ").join(parts)
+    line.truncate(width, overflow="ellipsis")
+    return line
+
+
+def inbox_lines(inbox: Inbox, now: int, width: int, height: int, *, can_review: bool) -> list[Text]:
+    """Return the goals of a result, what its agents ask, and the next command. Goals give way to `height`."""
+    below = [Text(line) for request in _requests(inbox) for line in request.splitlines()]
+    below += (named_row(name, value) for name, value in _rows(inbox, now))
+    if can_review and inbox.kept_goals:
+        below.append(named_row("review", REVIEW_COMMAND))
+    room = max(_LEAST_GOAL_LINES, height - 1 - len(below))
+    goals = goal_lines([goal.view for goal in inbox.kept_goals], width, room)
+    return [title_line(inbox, width), *goals, *below]
+
+
+def _requests(inbox: Inbox) -> Iterator[str]:
+    for view in inbox.open_views:
+        yield from map(str, requests_of(view))
+    for goal in inbox.goals:
+        if goal.state is ResultState.NEEDS_YOU and goal.job.ended:
+            asking = (task.state for task in goal.view.authors if task.state.open_question)
+            yield from (str(request_of_question(state)) for state in asking)
+
+
+def _rows(inbox: Inbox, now: int) -> Iterator[tuple[str, str]]:
+    for view in inbox.open_views or inbox.views[-1:]:
+        parts = (
+            f"{view.job.job_id[:SHORT_ID]} {view.status}",
+            count_line(campaign) if (campaign := view.campaign) else "",
+            spending(view),
+            clock(view.elapsed_seconds(now)),
+        )
+        yield "job", " · ".join(filter(None, parts))
+    if inbox.problem:
+        yield "problem", one_line(inbox.problem)
+    if inbox.is_idle:
+        yield "problem", "no fleet works on it"
+    if inbox.pull_request is not None:
+        yield "pr", one_line(inbox.pull_request.url)
+    yield from next_rows(inbox)
+
+
+def next_rows(inbox: Inbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
+    """Yield the next command, and the way past a stopped goal. `among` limits that to some goals' ids."""
+    if inbox.next_command:
+        yield "next", inbox.next_command
+    stopped = [
+        goal for goal in inbox.goals if goal.view.is_unfinished and (among is None or goal.goal_id in among)
+    ]
+    if not stopped or inbox.open_views:
+        return
+    if len(stopped) > 1:
+        yield "drop", "convoy undo GOAL, to give up a goal with all of its changes"
+    else:
+        yield "drop", f"convoy undo {stopped[0].drop_id[:SHORT_ID]}, to give up {stopped[0].dropped_part}"
+
+
+def other_lines(inboxes: Sequence[Inbox], width: int) -> Iterator[Text]:
+    """Yield one line for each of the other results that wait for something."""
+    pending = [inbox for inbox in inboxes if inbox.is_pending]
+    has_many_repositories = len({inbox.repository for inbox in inboxes}) > 1
+    for inbox in pending[:OTHERS_SHOWN]:
+        repository = f"{inbox.repository.rstrip('/').rpartition('/')[2]}:" if has_many_repositories else ""
+        name = fitted(one_line(repository + inbox.branch), width // 4).rstrip()
+        parts = (name, inbox.progress, inbox.next_command)
+        yield named_row("also", " · ".join(filter(None, parts)))
+    if (more := len(pending) - OTHERS_SHOWN) > 0:
+        yield named_row("also", f"{counted(more, 'more result')}: convoy jobs")

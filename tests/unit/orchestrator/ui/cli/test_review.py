@@ -1,0 +1,130 @@
+"""The end of a job at a terminal: its short summary, and the keys of the review."""
+
+import asyncio
+import io
+
+import pytest
+from msgspec.structs import replace
+from prompt_toolkit.input import create_pipe_input
+from prompt_toolkit.output import DummyOutput
+from rich.cells import cell_len
+from rich.console import Console
+
+from codeconvoy.orchestrator.ui.cli.common import print_table
+from codeconvoy.orchestrator.ui.cli.live.keys import application
+from codeconvoy.orchestrator.ui.cli.live.review import Review
+from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
+from codeconvoy.orchestrator.views.inbox import Inbox
+from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.result_goals import follow_goals
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.persistent_map import PersistentMap
+from codeconvoy.schemas.results import Worked
+from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
+
+DOWN = "\x1b[B"
+
+
+def console() -> Console:
+    return Console(file=io.StringIO(), width=80, height=24)
+
+
+def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) -> Inbox:
+    """Return a result whose first goal is ready, and whose second has failed."""
+    tasks = tuple(TaskSpec(role="codex", goal=goal) for goal in ("Add paging", "Rename \x1b[2J TAX"))
+    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY))
+    world.imports()
+    paging, rename = world.waiting()
+    world.answer(paging, result=Worked(warnings=warnings), changed=("a.py",))
+    states = dict(world.state.tasks.items())
+    states[rename.task_id] = replace(states[rename.task_id], status=TaskStatus.FAILED, reason="too hard")
+    view = JobView(replace(world.state, tasks=PersistentMap(states), status=JobStatus.PARTIAL, reason=reason))
+    return Inbox("/shop", "main", True, True, [view], follow_goals([view], {}, "main"), {})
+
+
+def test_the_summary_leaves_a_line_for_the_review_and_names_what_it_has_no_room_for():
+    inbox = partial_result("a long story " * 100, tuple(f"request {number} refused" for number in range(9)))
+    lines = [line.plain for line in brief_summary(inbox.views[0], inbox, 0, console())]
+    assert len(lines) - len(inbox.goals) == 7
+    assert max(map(cell_len, lines)) <= 80
+    assert all(line.isprintable() for line in lines)
+    assert "more      convoy watch job -v  (warning, problem)" in lines
+    assert "next      convoy retry job" in lines
+
+
+def review_with(keys: str, read_diff) -> tuple[Review, tuple[str, ...]]:
+    async def run():
+        view = Review(console(), partial_result(), read_diff)
+        with create_pipe_input() as keyboard:
+            app = application(view, DummyOutput(), keyboard)
+            showing = asyncio.create_task(app.run_async(handle_sigint=False))
+            keyboard.send_text(keys)
+            async with asyncio.timeout(WAIT_SECONDS):
+                command = await view.decision
+            app.exit()
+            await showing
+        return view, command
+
+    return asyncio.run(run())
+
+
+async def diff_of(task_id: str) -> JobDiff:
+    return JobDiff(None, f"@@ -0,0 +1 @@\n+of {task_id}\n".encode(), ("a.py",), False, ())
+
+
+@pytest.mark.parametrize(
+    ("keys", "command"),
+    [
+        ("q", ()),
+        ("ay", ("apply",)),
+        ("anq", ()),
+        ("cuq", ()),
+        ("o", ("open", "job")),
+        ("dy", ("undo", "READY")),
+        ("tadd q and d\r", ("tell", "READY", "add q and d")),
+        ("t--force it\r", ("tell", "READY", "--", "--force it")),
+        (f"{DOWN}dy", ("undo", "FAILED")),
+        (f"{DOWN}cy", ("retry", "FAILED")),
+        (f"{DOWN}o", ("open", "FAILED")),
+    ],
+)
+def test_keys_choose_a_command(keys, command):
+    view, chosen = review_with(keys, diff_of)
+    ids = dict(zip(("READY", "FAILED"), (goal.goal_id[:8] for goal in view.goals), strict=True))
+    assert chosen == tuple(ids.get(word, word) for word in command)
+
+
+def test_the_review_shows_the_diff_of_the_chosen_goal_or_why_it_can_not():
+    async def read_diff(task_id: str) -> JobDiff:
+        if task_id == view.goals[1].goal_id:
+            raise Unavailable("Kafka", "it does not answer", "Start it")
+        return await diff_of(task_id)
+
+    async def screen() -> str:
+        view.lines(80, 20)
+        await asyncio.sleep(0)  # the reading takes one turn of the loop
+        return "\n".join(line.plain for line in view.lines(80, 20))
+
+    async def run() -> None:
+        nonlocal view
+        view = Review(console(), partial_result(), read_diff)
+        assert f"+of {view.goals[0].goal_id}" in await screen()
+        view.choose(1)
+        assert "too hard\nThe diff can't be read now" in await screen()
+
+    view = None
+    asyncio.run(run())
+
+
+def test_a_table_gives_way_in_one_column_and_keeps_its_notes_whole(monkeypatch, capsys):
+    monkeypatch.setenv("COLUMNS", "80")
+    print_table(("task", "about", "state"), [("5f0c81aa", "猫" * 60, "failed", "why " * 40)], cut="about")
+    lines = capsys.readouterr().out.splitlines()
+    assert max(map(cell_len, lines)) == 80
+    assert lines[1].split()[::2] == ["5f0c81aa", "failed"]
+    assert "".join(lines).count("why") == 40

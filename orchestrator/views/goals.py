@@ -4,7 +4,7 @@ In a job on files, each file is a goal.
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import NamedTuple
@@ -17,7 +17,8 @@ from codeconvoy.orchestrator.views.titles import first_line, goal_id, short_goal
 from codeconvoy.orchestrator.views.undone import PARTLY_UNDONE, UNDONE
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job.state import JobState, Stage, TaskStatus, Unit
+from codeconvoy.schemas.job.carrying import own_units
+from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.reasons import TakenOver, short_form
 
@@ -139,6 +140,11 @@ class GoalView:
         """Whether the goal waits for the user to continue it, or to drop it."""
         return self.result is ResultState.STOPPED and not self.state.is_done
 
+    @property
+    def is_carried(self) -> bool:
+        """Whether its tasks only carry earlier work onto the user's branch."""
+        return bool(self.authors) and self.authors[0].state.task.carried is not None
+
     def standing_as(self, result: ResultState, phrase: str = "") -> "GoalView":
         return replace(self, standing=(result, phrase or result.label))
 
@@ -189,14 +195,36 @@ _HELPING = {
 
 
 def goals_of(view: JobView) -> list[GoalView]:
+    """Return a job's own goals, and those of earlier jobs that it carries onto the user's branch."""
     job = view.job
-    if not job.units:
-        return _announced(job)
     of_unit: dict[str, list[TaskView]] = {}
     for task in view.tasks:
         of_unit.setdefault(task.state.unit, []).append(task)
-    goals = (_goal(unit, of_unit.get(unit_id, [])) for unit_id, unit in job.units.items())
-    return [_after_drop(_after_undo(goal)) for goal in goals]
+    goals: dict[str, GoalView] = {}
+    for unit_id, unit in job.units.items():
+        goal = _after_drop(_after_undo(_goal(unit, of_unit.get(unit_id, []))))
+        if goal.is_carried and goal.state.is_done and not goal.authors[0].state.task.continues:
+            continue  # a person's commit on the result branch
+        key = goal.goal_id or unit_id
+        goals[key] = _joined(goals[key], goal) if key in goals else goal
+    if own_units(job):
+        return list(goals.values())
+    return [*goals.values(), *_announced(job, goals.keys())]
+
+
+def supersedes(later: GoalView, earlier: GoalView) -> bool:
+    """Return whether a later part of a goal gives it its state. Carrying hides no stopped follow-up."""
+    if not (later.is_carried and later.state.is_done):
+        return True
+    if not earlier.state.is_done:
+        return earlier.is_carried
+    return any(task.state.task.role != GIT_ROLE for task in later.authors)
+
+
+def _joined(earlier: GoalView, later: GoalView) -> GoalView:
+    """Return one goal for two units of a job: it may carry a goal, and also continue it."""
+    shown, other = (later, earlier) if supersedes(later, earlier) else (earlier, later)
+    return replace(shown, helpers=(*other.authors, *other.helpers, *shown.helpers))
 
 
 def progress(goals: Sequence[GoalView]) -> str:
@@ -231,15 +259,18 @@ def _after_undo(goal: GoalView) -> GoalView:
     return replace(goal, reason=f"{goal.state}, {PARTLY_UNDONE}", detail=PARTLY_UNDONE)
 
 
-def _announced(job: JobState) -> list[GoalView]:
+def _announced(job: JobState, shown: Collection[str]) -> list[GoalView]:
+    """Return the goals that have no task yet, without those whose ids are `shown` already."""
     if job.spec is None:
         return []
+    carried = {task.index for task in job.spec.retry.tasks if task.continues and task.continues[-1] in shown}
     standing = _Standing(GoalState.STOPPED, "not started") if job.ends_as else _Standing(GoalState.WAITING)
     if job.planned is not None and job.spec.plan_only:
         standing = _Standing(GoalState.DONE, "planned")
     return [
         standing.view(task.path or first_line(task.goal or job.spec.goal), task.role)
-        for task in (job.planned.tasks if job.planned else job.spec.tasks)
+        for index, task in enumerate(job.planned.tasks if job.planned else job.spec.tasks)
+        if index not in carried
     ]
 
 
@@ -251,6 +282,8 @@ def _goal(unit: Unit, tasks: Sequence[TaskView]) -> GoalView:
     title = f"Tests for {unit.path}" if unit.is_test else unit.path or first_line(first.goal if first else "")
     is_open = any(task.state.status.is_open for task in tasks)
     standing = _open_standing(authors, helpers) if is_open else _final_standing(unit, authors)
+    if first is not None and (carried := first.carried) is not None:
+        return standing.view(carried.author.path or title, carried.author.role, authors, helpers)
     return standing.view(title, first.role if first else "", authors, helpers)
 
 
@@ -262,6 +295,8 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
         return _Standing(GoalState.LANDING, _describe_help(helping))
     author = next(task for task in authors if task.state.status.is_open)
     wait, state = author.wait, author.state
+    if state.task.carried is not None and state.task.role == GIT_ROLE:
+        return _Standing(GoalState.LANDING, "being carried onto your branch")
     if check := author.observed.checks.get(state.task.task_id):
         return _Standing(GoalState.LANDING, check)
     if wait is not None and not (wait.reason == NO_WORKER_YET and state.reason):

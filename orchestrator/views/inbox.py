@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.views.undone import UNDONE, undone_files
 from codeconvoy.orchestrator.views.user_branch import UserBranch, UserRepository, repository_around
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import PullRequestLink
 
@@ -63,7 +64,7 @@ class Inbox:
         latest = self.job.spec.workspace if self.job.spec else ""
 
         def is_recent(goal: InboxGoal) -> bool:
-            return goal.workspace == latest or goal.job is self.job
+            return goal.workspace == latest or goal.jobs[-1] is self.job
 
         return [
             goal for goal in self.history if goal.state.is_pending or goal.awaits_apply or is_recent(goal)
@@ -105,14 +106,14 @@ class Inbox:
     @cached_property
     def result_job(self) -> JobState:
         """The job that stands for the result: the latest one that is open or has work to apply."""
-        waiting = {goal.job.job_id for goal in self._to_apply}
+        waiting = {goal.jobs[-1].job_id for goal in self._to_apply}
         jobs = [view.job for view in reversed(self.views)]
         return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
 
     @property
     def _workspace(self) -> WorkspaceResult | None:
         job = self.result_job
-        holders = (goal.workspace for goal in self._to_apply if goal.job is job)
+        holders = (goal.workspace for goal in self._to_apply if goal.jobs[-1] is job)
         return self.workspaces.get(next(holders, job.spec.workspace if job.spec else ""))
 
     @property
@@ -132,7 +133,7 @@ class Inbox:
         job = view.job
         if not job.ended or not has_work_left(job) or view.status == UNDONE:
             return ""
-        goals = [goal for goal in self.goals if goal.job is job]
+        goals = [goal for goal in self.goals if goal.jobs[-1] is job]
         is_campaign = job.spec is not None and bool(job.spec.until)
         if not is_campaign and not all(goal.view.state.is_done for goal in goals):
             return ""
@@ -151,11 +152,18 @@ class Inbox:
             )
         stopped = [goal for goal in self.goals if goal.state is ResultState.STOPPED]
         if self.problem or any(goal.job is self.job for goal in stopped):
-            return _continue_job(self.job)
+            return self._continue(self.job)
         # A goal that has stopped in an earlier job does not hold back the work that came after it.
         if command := self._apply_command():
             return command
-        return _continue_job(stopped[-1].job) if stopped else ""
+        return self._continue(stopped[-1].job) if stopped else ""
+
+    def _continue(self, job: JobState) -> str:
+        """Return the command that continues an ended job. If it has finished, only its branch lacks work."""
+        short = job.job_id[:SHORT_ID]
+        if lacking_goals(job):
+            return "convoy update" if self.is_current else f"convoy update {short}"
+        return next(iter(JobView(job).next_commands.values()), f"convoy publish {short}")
 
     def _request_command(self) -> str:
         for goal in self.goals:
@@ -190,17 +198,12 @@ class Inbox:
         return [job for job in jobs if job.job_id in waiting or not job.ended]
 
 
-def _continue_job(job: JobState) -> str:
-    """Return the command that continues an ended job. If it has finished, only its branch lacks something."""
-    return next(iter(JobView(job).next_commands.values()), f"convoy publish {job.job_id[:SHORT_ID]}")
-
-
 def inbox_json(inbox: Inbox) -> dict[str, Any]:
     return {
         "repository": inbox.repository,
         "branch": inbox.branch,
         "result_branch": inbox.result_branch,
-        "goals": [goal_json(goal.view) | {"job_id": goal.job.job_id} for goal in inbox.goals],
+        "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
         "problem": inbox.problem,
         "next": inbox.next_command,
     }

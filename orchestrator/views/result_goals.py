@@ -1,11 +1,11 @@
 """Follows each goal of a branch through its jobs, and decides what it means for the user now."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import cached_property
+from dataclasses import dataclass, field, replace
+from functools import cached_property, reduce
 
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, goals_of
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, goals_of, supersedes
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
@@ -54,7 +54,9 @@ class InboxGoal:
     """A goal of a branch, with its retries, follow-ups and updates."""
 
     view: GoalView
-    """The goal in the last job that has worked on it, with its standing on the user's branch."""
+    """The goal in the job that gives it its state, with its standing on the user's branch."""
+    job: JobState
+    """The job that `view` is of."""
     jobs: Sequence[JobState]
     """The jobs that have worked on it, oldest first."""
     workspace: str
@@ -63,10 +65,6 @@ class InboxGoal:
     """It was undone after it was applied, and the user's branch still has it."""
     earlier: ResultState | None = None
     """If a follow-up has stopped, the state of the work that the goal had finished before."""
-
-    @property
-    def job(self) -> JobState:
-        return self.jobs[-1]
 
     @property
     def goal_id(self) -> str:
@@ -155,38 +153,52 @@ def _wording(goal: GoalView) -> tuple[str, str]:
 def _settle(
     attempts: Sequence[_Attempt], workspaces: Mapping[str, WorkspaceResult], branch: str
 ) -> InboxGoal:
-    jobs = [view.job for view, _ in attempts]
+    view, goal = reduce(lambda old, new: new if supersedes(new[1], old[1]) else old, attempts)
+    jobs = [attempt_view.job for attempt_view, _ in attempts]
     workspace, changes = _last_changes(attempts, workspaces)
-    view, goal = attempts[-1]
-    finished = [attempt for attempt in attempts if attempt[1].state.is_done]
-    if goal.result is ResultState.STOPPED and not _is_rescued(goal, workspace):
+    is_finished = goal.state.is_done or goal.state is GoalState.UNDONE or _is_rescued(goal, workspace)
+    if goal.result is ResultState.STOPPED and not is_finished:
         goal = _without_remedy(view, goal)
-        is_finished = False
-    else:
-        is_finished = not goal.state.is_open and goal.result is not ResultState.DROPPED
     if workspace is None:
-        return InboxGoal(goal, jobs, view.job.spec.workspace if view.job.spec else "")
-    name = workspace.view.name
-    if not goal.state.is_open and not any(map(workspace.kept_paths, changes)):
+        return InboxGoal(goal, view.job, jobs, view.job.spec.workspace if view.job.spec else "")
+    followed = InboxGoal(goal, view.job, jobs, workspace.view.name)
+    if goal.state.is_open:
+        return followed
+    if not any(map(workspace.kept_paths, changes)):
         is_given_up = is_finished or goal.result is ResultState.DROPPED
-        return _undone(goal, jobs, workspace, changes, branch) if is_given_up else InboxGoal(goal, jobs, name)
+        return _undone(followed, workspace, changes, branch) if is_given_up else followed
     if is_finished:
-        return InboxGoal(_on_branch(view.job, goal, workspace, changes, branch), jobs, name)
-    if goal.state.is_open or not finished:
-        return InboxGoal(goal, jobs, name)
-    # A follow-up has stopped. What the goal had finished before is still there.
-    before = _on_branch(finished[-1][0].job, finished[-1][1], workspace, changes, branch)
-    if goal.result is ResultState.DROPPED:
-        return InboxGoal(before, jobs, name)
-    goal = goal.standing_as(goal.result, f"{before.label}; follow-up {goal.phrase}")
-    return InboxGoal(goal, jobs, name, earlier=before.result)
+        return replace(followed, view=_on_branch(jobs[-1], goal, workspace, changes, branch))
+    finished = [attempt for _, attempt in attempts if attempt.state.is_done]
+    if not finished:
+        return followed
+    before = _on_branch(jobs[-1], finished[-1], workspace, changes, branch)
+    return _after_stop(followed, before, branch)
+
+
+def _after_stop(followed: InboxGoal, before: GoalView, branch: str) -> InboxGoal:
+    """Return a goal that had finished, and whose follow-up or update has then stopped."""
+    goal = followed.view
+    if goal.is_carried and before.result is not ResultState.APPLIED:
+        if goal.result is not ResultState.STOPPED:
+            return followed
+        phrase = f"not carried onto {branch}; {goal.phrase}"
+        return replace(followed, view=goal.standing_as(goal.result, phrase))
+    if goal.is_carried or goal.result is ResultState.DROPPED:
+        return replace(followed, view=before)
+    phrase = f"{before.label}; follow-up {goal.phrase}"
+    return replace(followed, view=goal.standing_as(goal.result, phrase), earlier=before.result)
 
 
 def _last_changes(
     attempts: Sequence[_Attempt], workspaces: Mapping[str, WorkspaceResult]
 ) -> tuple[WorkspaceResult | None, Sequence[Change]]:
     """Return the last workspace in which a goal has changes, and these. Earlier ones are superseded."""
-    tasks = [task.state.task for _, goal in attempts for task in (*goal.authors, *goal.helpers)]
+    tasks = [
+        task.state.task
+        for _, goal in attempts
+        for task in sorted((*goal.authors, *goal.helpers), key=lambda task: task.state.number)
+    ]
     names = [name for task in tasks for name in (task.task_id, rescue_id(task))]
     for name in dict.fromkeys(task.workspace for task in reversed(tasks)):
         if (workspace := workspaces.get(name)) is not None:
@@ -214,20 +226,14 @@ def _without_remedy(view: JobView, goal: GoalView) -> GoalView:
     return goal
 
 
-def _undone(
-    goal: GoalView,
-    jobs: Sequence[JobState],
-    workspace: WorkspaceResult,
-    changes: Sequence[Change],
-    branch: str,
-) -> InboxGoal:
+def _undone(goal: InboxGoal, workspace: WorkspaceResult, changes: Sequence[Change], branch: str) -> InboxGoal:
     standing = workspace.standing
     undoes = {undo.task_id for undo in workspace.undoes if any(takes_back(undo, own) for own in changes)}
     is_applied = any(change.task_id in standing.applied for change in changes)
     if is_applied and not undoes <= standing.applied and not standing.is_discarded:
-        goal = goal.standing_as(ResultState.APPLIED, f"undone, but still on {branch}")
-        return InboxGoal(goal, jobs, workspace.view.name, is_to_take_out=True)
-    return InboxGoal(goal.standing_as(ResultState.DROPPED, UNDONE), jobs, workspace.view.name)
+        view = goal.view.standing_as(ResultState.APPLIED, f"undone, but still on {branch}")
+        return replace(goal, view=view, is_to_take_out=True)
+    return replace(goal, view=goal.view.standing_as(ResultState.DROPPED, UNDONE))
 
 
 def _on_branch(

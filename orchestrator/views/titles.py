@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.schemas.job.carrying import own_units
 from codeconvoy.schemas.job.ends import count_of_done
 from codeconvoy.schemas.job.stages import GOAL
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -40,7 +41,7 @@ def reason_of(job: JobState, count: str | None = None) -> str:
     `count` replaces the count that was recorded at the job's end, which an undo or a retry outdates.
     """
     reason = job.reason
-    if count is not None and reason.startswith(recorded := count_of_done(list(job.units.values()))):
+    if count is not None and reason.startswith(recorded := count_of_done(own_units(job))):
         reason = (count + reason.removeprefix(recorded)).lstrip(",; ")
 
     def title(match: re.Match[str]) -> str:
@@ -67,6 +68,8 @@ def subject_of(task: Task) -> str:
 
 
 def goal_of(spec: JobSpec) -> str:
+    if spec.retry.is_update:
+        return f"Update to {spec.ref}"
     of_task = next((task.goal for task in spec.tasks if task.goal), "")
     # A follow-up inherits the goal of a whole job, but continues only some of its tasks.
     return (of_task or spec.goal) if spec.retry.follow_up else (spec.goal or of_task)

@@ -3,6 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
+from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.lookup import find_task
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job_facts import JobStatus
@@ -219,3 +220,27 @@ def test_a_commit_on_the_result_branch_is_carried_too(repo, jobs):
     amend(repo)
     assert result_of(repo, jobs.update(first))["a"] == "polished\n"
     assert len(jobs.rounds) == 1
+
+
+@extended
+def test_the_inbox_shows_each_goal_once_under_its_id_until_it_is_applied(repo, jobs, coder):
+    def shown():
+        jobs.wait(jobs.memory.settle())
+        inbox = jobs.wait(read_inbox(jobs.fleet, repo))
+        assert {goal.title: goal.goal_id for goal in inbox.goals} == goal_ids(first)
+        return [goal.state for goal in inbox.goals], inbox.next_command
+
+    first = jobs.run("sign bob", "write b")
+    sign(repo)
+    assert shown() == (["conflicts", "ready"], "convoy update")
+    coder.gives_up = True
+    jobs.update(first)
+    assert shown() == (["stopped", "ready"], "convoy update")
+    coder.gives_up = False
+    jobs.update(first)
+    assert shown() == (["ready", "ready"], "convoy apply")
+    amend(repo)
+    last = jobs.tell(goal_ids(first)["write b"], "write c")
+    assert shown() == (["ready", "ready"], "convoy apply")
+    git(repo, "merge", "--ff-only", last.published.branch)
+    assert shown() == (["applied", "applied"], "")

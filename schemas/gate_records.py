@@ -13,6 +13,10 @@ OVERDUE_ADVICE = (
     "If your change makes the check hang, correct that. If it is meant to be this slow, keep the change as "
     "it is, and just say so. In both cases, the next run gets much more time. The end of its output:"
 )
+CACHE_ADVICE = (
+    "This run has used caches. If they are the cause and your change is not, keep the change exactly as it "
+    "is, and just say so: a run from scratch then decides."
+)
 SLOW_ADVICE = (
     "If your change makes the check hang, correct that. If it is meant to be this slow, keep the change "
     "exactly as it is, and just say so: it then gets much more time."
@@ -141,7 +145,7 @@ class CheckBegun(_Record, frozen=True, kw_only=True, tag_field="-type", tag="cod
     tasks: tuple[str, ...] = ()
     """The tasks whose proposals are stacked on the head, in order; empty: the head is checked alone."""
     is_recheck: bool = False
-    """The run decides no landing: it is limited to failed tests, or runs old tests on new code."""
+    """The run decides no landing: it is limited to failed tests, is warm, or runs old tests on new code."""
     step: str = ""
     """An id that is shared by runs which start together. Runs of other steps are over."""
 
@@ -173,5 +177,11 @@ class CheckProgress(_Record, frozen=True, kw_only=True, tag_field="-type", tag="
     """Those that run now: `prepare`, the names of named checks, or the start of a plain one."""
 
 
-GateRecord = GateConfigured | HeadChecked | CheckBegun | CheckEnded | CheckProgress
+class CacheMisled(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CacheMisled"):
+    """A change has failed with caches and passed from scratch. Its job shows no such failure any more."""
+
+    job_id: str
+
+
+GateRecord = GateConfigured | HeadChecked | CheckBegun | CheckEnded | CheckProgress | CacheMisled
 """The records that are about the gate as a whole, and belong to no round."""

@@ -104,7 +104,9 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     cause: str = ""
     """One line that explains why a preflight's check `is_red`."""
     durations: dict[str, float] = {}
-    """The seconds that each command of a preflight's check has run, by its name, which may be empty."""
+    """The seconds that each command of a preflight's check takes with caches, by its name, if known."""
+    scratch_seconds: float = 0.0
+    """The time that `prepare` and that check take from scratch; 0: it is not known."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.gate_records import (
+    CacheMisled,
     CheckBegun,
     CheckEnded,
     CheckOutcome,
@@ -19,6 +20,8 @@ from codeconvoy.schemas.gate_records import (
     Stamp,
 )
 from codeconvoy.schemas.workspace.state import GateState, QueueEntry, RunningCheck, Turn, Workspace
+
+MAX_MISLED_JOBS = 16
 
 
 def enqueue(gate: GateState, entry: QueueEntry) -> GateState:
@@ -69,6 +72,9 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
     if isinstance(record, GateConfigured):
         unchecked = replace(gate, red=None, red_output="", red_cause="")
         return replace(workspace, base=replace(base, gate=record.settings), gate=unchecked)
+    if isinstance(record, CacheMisled):
+        jobs = tuple(dict.fromkeys((*gate.misled_jobs, record.job_id)))
+        return replace(workspace, gate=replace(gate, misled_jobs=jobs[-MAX_MISLED_JOBS:]))
     if isinstance(record, CheckProgress):
         running = tuple(
             replace(run, commands=record.commands) if run.run_id == record.run_id else run

@@ -147,6 +147,8 @@ class GateState(_State, frozen=True, kw_only=True):
     """One line that explains `red_output`; empty in old logs."""
     usual_seconds: float = 0.0
     """The longest time of a whole run that has passed, with `prepare`; 0: none has. No rule reads it."""
+    misled_jobs: tuple[str, ...] = ()
+    """The latest jobs that have stopped trusting the caches: see `CacheMisled`."""
 
     def is_green_at(self, change: int) -> bool:
         """Return whether this change is `green`, and its snapshot has not failed the check since."""

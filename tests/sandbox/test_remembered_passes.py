@@ -27,7 +27,7 @@ from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
-from tests.support.samples.git_repos import repository
+from tests.support.samples.git_repos import commit, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.checkout_world import collect
 from tests.support.worlds.git_world import GitWorld
@@ -150,20 +150,67 @@ def test_a_pass_after_a_failure_of_the_same_job_is_flaky(project: Project, tmp_p
     assert check(project, line, job="one").earlier_failure == "Error: too early"
 
 
-def test_an_outdated_install_blames_no_agent(project: Project) -> None:
-    setup = CheckSetup(
-        check="cmp api/a.py a.local",
-        prepare="cp api/a.py a.local",
-        prepare_inputs=("web/",),
-        fresh_check=True,
-    )
-    commands, checkout = SnapshotCommands(project.preparations, setup), project.checkouts.open()
-    warnings: list[str] = []
+class Trust:
+    """See `CacheTrust`."""
+
+    def __init__(self) -> None:
+        self.is_misled = False
+
+    async def is_trusted(self) -> bool:
+        return not self.is_misled
+
+    async def distrust(self) -> None:
+        self.is_misled = True
+
+
+def after_turn(project: Project, line: str):
+    """Return an agent's check on an old install, and a function that ends its turn."""
+    setup = CheckSetup(check=line, prepare="cp api/a.py a.local", prepare_inputs=("web/",), fresh_check=True)
+    commands = SnapshotCommands(project.preparations, setup)
+    checkout = project.checkouts.open()
     asyncio.run(commands.prepare(checkout.tree))
-    (checkout.path / "api/a.py").write_text("x = 2\n")
-    agent = AgentCheck(commands, WAIT_SECONDS, warnings.append)
-    assert not asyncio.run(agent.failure(checkout.tree, collect(checkout).edits))
-    assert "flaky or a cache was outdated" in warnings[0]
+    agent = AgentCheck(commands, WAIT_SECONDS, caches=Trust())
+
+    def end_turn(content: str):
+        (checkout.path / "api/a.py").write_text(content)
+        return asyncio.run(agent.failure(checkout.tree, collect(checkout).edits))
+
+    return agent, end_turn
+
+
+@pytest.mark.parametrize("second", ["x = 2\n", "x = 3\n"])
+def test_an_outdated_install_blames_no_agent_and_is_trusted_no_more(project: Project, second: str) -> None:
+    agent, end_turn = after_turn(project, "cmp -s api/a.py a.local")
+    assert end_turn("x = 2\n").is_warm
+    assert end_turn(second) is None
+    assert agent.caches.is_misled
+    assert end_turn("x = 4\n") is None
+
+
+def test_unchanged_edits_are_judged_from_scratch_and_then_get_one_more_run(project: Project) -> None:
+    agent, end_turn = after_turn(project, "grep 1 api/a.py")
+    seen = []
+    for _ in range(4):
+        is_warm = end_turn("x = 2\n").is_warm
+        seen.append((is_warm, agent.commands.log.content().count(b"$ grep")))
+    assert seen == [(True, 2), (False, 4), (False, 5), (False, 5)]
+
+
+def test_the_preflight_after_apply_does_not_repeat_the_gates_run(project: Project) -> None:
+    def preflight(tree):
+        setup = CheckSetup(check="true", prepare="true")
+        return asyncio.run(run_preflight(SnapshotCommands(project.preparations, setup, job_id="next"), tree))
+
+    check(
+        project, "true", project.tree().with_file("docs/c.md", b"d\n"), fresh=True, job="one", prepare="true"
+    )
+    repo = Path(project.tree().repositories.source.repo.workdir)
+    commit(repo, {"docs/c.md": b"d\n"})
+    applied = preflight(read_commit(str(repo), "HEAD", project.world.cache))
+    assert applied.is_remembered
+    assert applied.scratch_seconds > applied.durations[""]
+    commit(repo, {"docs/c.md": b"e\n"})
+    assert not preflight(read_commit(str(repo), "HEAD", project.world.cache)).is_remembered
 
 
 def test_a_failure_stops_no_other_command(project: Project) -> None:

@@ -69,7 +69,8 @@ class GateJob(GateWorld):
     async def _play(self) -> None:
         is_red = bool(faults_of(self._tree))
         seconds = self.project.seconds
-        preflight = Checked(passed=not is_red, executed=True, exit_code=int(is_red), seconds=seconds)
+        preflight = Checked(passed=not is_red, executed=True, exit_code=int(is_red), scratch_seconds=seconds)
+        preflight = replace(preflight, durations={"": seconds * self.project.warm_share})
         await self.gate.record_preflight(await self.log.view(NAME), preflight)
         async with asyncio.TaskGroup() as group:
             runner = group.create_task(self._serve())
@@ -188,7 +189,8 @@ def troubled_job(seed: int) -> GateJob:
         has_report=has_report,
         has_recheck=has_report and random.random() < 0.7,
         has_named_commands=random.random() < 0.4,
-        seconds=random.choice((1, 3)),
+        seconds=random.choice((1, 6)),
+        warm_share=random.choice((0.1, 0.1, 1)),
         flakiness=random.choice((0, 0, 0, 0.15)),
         outage=outage,
         outage_begins=random.random() * 20,

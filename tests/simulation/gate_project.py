@@ -33,6 +33,10 @@ class Trait(bytes, Enum):
     """Its test passes in the whole check, and fails in every `recheck`."""
     BREAKS_AFTER_OTHERS = b"breaks after others"
     """Its test fails in the whole check, and passes in every `recheck`."""
+    STALE_FAILURE = b"stale failure"
+    """Its test fails with caches, and passes from scratch."""
+    STALE_PASS = b"stale pass"
+    """Its test passes with caches, and fails from scratch."""
     UNINSTALLABLE = b"uninstallable"
     HANGS = b"hangs"
     SLOW = b"slow"
@@ -50,7 +54,7 @@ class Outage(Enum):
 
 def faults_of(tree: Tree) -> frozenset[str]:
     """Return the files for which a tree truly fails."""
-    faulty = {Trait.BROKEN, Trait.BREAKS_AFTER_OTHERS, Trait.UNINSTALLABLE, Trait.HANGS}
+    faulty = {Trait.BROKEN, Trait.STALE_PASS, Trait.BREAKS_AFTER_OTHERS, Trait.UNINSTALLABLE, Trait.HANGS}
     if Trait.LEFT in tree.values():
         faulty.add(Trait.RIGHT)
     return frozenset(path for path, trait in tree.items() if trait in faulty)
@@ -65,6 +69,8 @@ class Project:
     has_recheck: bool = False
     has_named_commands: bool = False
     seconds: float = 10.0
+    warm_share: float = 1.0
+    """The time of a run with caches, as a share of one from scratch."""
     flakiness: float = 0.0
     outage: Outage | None = None
     outage_begins: float = 0.0
@@ -82,6 +88,8 @@ class Project:
         if not tree.keys() | {"flaky", "network"} >= set(request.tests):  # as pytest does
             return CheckRun(CheckOutcome.FAILED, "not found")
         seconds = self.seconds * RECHECK_SHARE if request.tests else self._duration(traits)
+        if request.is_warm:
+            seconds *= self.warm_share
         if seconds > request.seconds:
             is_silent = Trait.HANGS in traits or Trait.SLOW_AND_SILENT in traits
             last_output = 0 if is_silent else request.seconds
@@ -111,6 +119,8 @@ class Project:
         failed = set(faults_of(tree))
         if request.tests:
             failed = (failed | having(Trait.NEEDS_OTHERS)) - having(Trait.BREAKS_AFTER_OTHERS)
+        if not request.is_fresh:
+            failed = (failed | having(Trait.STALE_FAILURE)) - having(Trait.STALE_PASS)
         if outage is Outage.ONE_TEST:
             failed.add("network")
         if self.random.random() < self.flakiness:

@@ -1,4 +1,8 @@
-"""The gate's rules in jobs with flaky tests, outages, tests that rely on others, hangs and red bases."""
+"""The gate's rules, judged by an oracle.
+
+The jobs have flaky tests, outages, tests that rely on others, hangs, red bases, and caches that pass and fail
+wrongly.
+"""
 
 from statistics import mean
 

@@ -30,7 +30,10 @@ from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.messages import loop_message
 from codeconvoy.workers.git.commit_text import message_from, title_of
 from codeconvoy.workers.tasks.checks.commands.causes import find_cause
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, end_of
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite, end_of
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun, Doubt, Evidence
+from codeconvoy.workers.tasks.checks.gate.rejections import rejection_of
+from codeconvoy.workers.tasks.checks.gate.search import SendBack
 from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
 from codeconvoy.workers.tasks.checks.time_limits import describe_overdue
 from tests.support.agents import contexts
@@ -222,6 +225,20 @@ def objection_to(author, failure):
 
 def test_failed_check(author, failure, message):
     message("sent_back/failed_check", objection_to(author, CheckFailure("pytest -q", failure)))
+
+
+def test_failed_check_with_caches(author, failure, message):
+    warm = CheckFailure("pytest -q", failure, is_warm=True)
+    message("sent_back/failed_warm_check", objection_to(author, warm))
+
+
+def test_not_installed_at_the_gate(drafted, message):
+    output = "ERROR: No matching distribution found for reqests"
+    run = CheckRun.without(Prerequisite.PREPARE, output, f"prepare failed: {output}")
+    failed = rejection_of(SendBack(run, Doubt.INSTALL), Evidence([]), 0, 0, str)
+    answer = Answer(kind=AnswerKind.SENT_BACK, change=0, check_output=failed.output, check_cause=failed.cause)
+    feedback = as_feedback(check_feedback(answer, is_final=False))
+    message("sent_back/not_installed", drafted.resume(feedback=(feedback,))[0])
 
 
 STOPPED = CommandOutcome(CheckOutcome.TIMED_OUT, "........\nstopped after 120 s, its time limit", seconds=120)

@@ -1,19 +1,21 @@
 """Runs the workspace's check on an agent's edits, before they are proposed.
 
-With a gate, only the commands that have proved quick run here, since the gate shares one run of the others
-among many changes. They run on a new copy of the files, and never in the agent's checkout. So the gate can
-reuse a pass that has used no cache.
+With a gate, only the commands that are much cheaper than its run from scratch run here, since the gate shares
+one run among many changes. They run on a new copy of the files, and never in the agent's checkout. A failure
+with caches is shown for free. Only a run without them can cost a turn.
 """
 
 import asyncio
 import math
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
-from codeconvoy.schemas.gate_records import FLAKY_CHECK
+from cachetools import LRUCache
+
+from codeconvoy.schemas.gate_records import FLAKY_CHECK, CheckOutcome
 from codeconvoy.schemas.named_checks import check_commands, shell_line
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
@@ -23,15 +25,18 @@ from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.running import RunningCommands
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.time_limits import (
-    QUICK_SECONDS,
+    OVERDUE_FACTOR,
     describe_overdue,
     is_overdue,
     overdue_after,
+    time_after_turn,
 )
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 from codeconvoy.workers.tasks.run_while import run_while
 
 RUNS_FOR_BLAME = 3
+MAX_WARM_FAILURES = 3
+"""The different failures with caches that an agent is shown for free in one round."""
 SHARE_TO_PROPOSE = 0.25
 """The time that a round keeps for proposing its edits, as a share of one run's time limit."""
 
@@ -43,6 +48,28 @@ class CheckFailure(NamedTuple):
     outcome: CommandOutcome
     overdue: str = ""
     """Set if the run has not failed, but was stopped early. It compares the durations."""
+    is_warm: bool = False
+    """The run has used caches, so it blames nobody."""
+
+
+@dataclass(slots=True)
+class JobChecks:
+    """What a job's agents in one worker know of its check. They share and update it."""
+
+    durations: dict[str, float] = field(default_factory=dict)
+    """The latest duration of each command, by its name."""
+    scratch_seconds: float = 0.0
+    """See `Checked.scratch_seconds`."""
+    failures: LRUCache[Hashable, CheckFailure] = field(default_factory=lambda: LRUCache(64))
+    """The failures that agents were shown, by snapshot and edits."""
+
+
+class CacheTrust(Protocol):
+    """Whether a job still relies on runs with caches: see `CacheMisled`."""
+
+    async def is_trusted(self) -> bool: ...
+
+    async def distrust(self) -> None: ...
 
 
 async def _show_nothing(commands: tuple[str, ...], since: int) -> None: ...
@@ -58,21 +85,31 @@ class AgentCheck:
     warn: Callable[[str], None] = lambda warning: None
     """Receives the lines for the job's summary."""
     is_gated: bool = False
-    durations: dict[str, float] = field(default_factory=dict)
-    """The latest duration of each command, by its name. A job's agents in one worker share and update it."""
+    job: JobChecks = field(default_factory=JobChecks)
+    agents: float = 1
+    """The number of agents whose changes may share a run at the gate."""
+    caches: CacheTrust | None = None
     may_be_slow: bool = False
     """The agent has been asked about an overdue run."""
     show: Callable[[tuple[str, ...], int], Awaitable[None]] = _show_nothing
     """Called each second with the running commands, and the check's start in milliseconds since the epoch."""
     round_ends: float = math.inf
     """The task's deadline on the loop's clock."""
+    _warm_causes: set[str] = field(default_factory=set)
+    _repeated: set[Hashable] = field(default_factory=set)
+    """The rejected edits that have had their one more run in this round."""
 
     async def failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> CheckFailure | None:
         """Return the check's failure if these edits are to blame for it.
 
         After an outage, or without a free core in time, the gate or the job's last check decides.
         """
-        if not edits or (commands := await self._select(edited := with_edits(tree, edits))) is None:
+        key = (tree.number, frozenset((edit.path, edit.after) for edit in edits))
+        earlier = self.job.failures.get(key)
+        if earlier is not None and key in self._repeated:
+            return earlier
+        edited = with_edits(tree, edits)
+        if not edits or (commands := await self._select(edited, is_deciding=earlier is not None)) is None:
             return None
         commands, began = replace(commands, running=RunningCommands()), int(time.time() * 1000)
         runs = list[CommandOutcome]()
@@ -80,28 +117,50 @@ class AgentCheck:
         async def is_wanted() -> bool:
             await self.show(commands.running.labels, began)
             # Another agent's run may have shown meanwhile that a command is slow.
-            return bool(runs) or all(map(self._is_due, check_commands(commands.setup.check)))
+            return bool(runs or earlier) or all(map(self._is_due, check_commands(commands.setup.check)))
 
         seconds = (RUNS_FOR_BLAME + 1) * self.seconds
         if self.is_gated:  # finished work must not miss its deadline for a run that the gate makes anyway
             left = self.round_ends - asyncio.get_running_loop().time()
             seconds = min(seconds, left - self.seconds * SHARE_TO_PROPOSE)
+        if earlier is None:
+            judging = self._judge(commands, tree, edited, runs)
+        else:
+            judging = self._judge_again(commands, tree, edited, earlier)
+        failure = None
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                return await run_while(is_wanted, self._judge(commands, tree, edited, runs), math.inf)
-        return None
+                failure = await run_while(is_wanted, judging, math.inf)
+        if failure is None or failure.overdue:
+            self.job.failures.pop(key, None)
+            return failure
+        if earlier is not None and not earlier.is_warm:
+            self._repeated.add(key)
+        self.job.failures[key] = failure
+        return failure
+
+    @property
+    def _allowance(self) -> float:
+        return time_after_turn(self.job.scratch_seconds, self.agents) if self.is_gated else math.inf
 
     def _is_due(self, name: str) -> bool:
-        return not self.is_gated or self.durations.get(name, 0.0) < QUICK_SECONDS
+        return self.job.durations.get(name, 0.0) < self._allowance
 
-    async def _select(self, edited: SnapshotTree) -> SnapshotCommands | None:
-        """Return the commands that judge edits; None if there are none."""
-        commands, setup = self.commands, self.commands.setup
+    async def _select(self, edited: SnapshotTree, *, is_deciding: bool) -> SnapshotCommands | None:
+        """Return the commands that judge edits; None if there are none. A deciding run may take its time."""
+        commands = self.commands
+        setup = commands.setup
         named = check_commands(setup.check)
         due = {name: command for name, command in named.items() if self._is_due(name)}
         if not (due and setup.check):
             return None
-        if self.is_gated and await commands.estimate_prepare(edited) >= QUICK_SECONDS:
+        if is_deciding:
+            commands = replace(commands, is_fresh=setup.fresh_check)
+        elif setup.fresh_check and self.caches is not None and not await self.caches.is_trusted():
+            if self.job.scratch_seconds >= self._allowance:
+                return None
+            commands = replace(commands, is_fresh=True)
+        elif self.is_gated and await commands.estimate_prepare(edited) >= self._allowance:
             return None
         # The report may come from a command that is left out.
         return commands if due == named else commands.with_setup(check=due, check_report="")
@@ -110,54 +169,89 @@ class AgentCheck:
         self, commands: SnapshotCommands, tree: SnapshotTree, edited: SnapshotTree, runs: list[CommandOutcome]
     ) -> CheckFailure | None:
         command = shell_line(commands.setup.check)
-        usual = sum(self.durations.get(name, 0.0) for name in check_commands(commands.setup.check))
-        limit = self.seconds if self.may_be_slow else min(self.seconds, overdue_after(usual))
+        durations = self.job.durations
+        limit = self._first_limit(commands)
         first = await run_check(commands, edited, limit, Reuse.SAME_TREE)
         runs.append(first)
-        if first.timed_out and limit < self.seconds:
+        if first.timed_out:
             # Otherwise each agent that waits for a core would find out the same before the next run begins.
-            self.durations.update(first.durations | self.durations)
-            without = await run_check(commands, tree, limit if self.is_gated else self.seconds, Reuse.NONE)
-            self.durations.update(without.durations)
+            durations.update(first.durations | durations)
+        if self.is_gated and (first.timed_out or first.may_be_outage):  # the gate has more patience
+            return None
+        if first.timed_out and limit < self.seconds:
+            without = await run_check(commands, tree, self.seconds, Reuse.NONE)
+            durations.update(without.durations)
             if is_overdue(first, without):
                 self.may_be_slow = True
                 return CheckFailure(command, first, describe_overdue(first, without))
-            if self.is_gated or without.timed_out:
+            if without.timed_out:
                 return None
             runs[0] = first = await run_check(commands, edited, self.seconds, Reuse.SAME_TREE)
-        if first.may_be_outage and self.is_gated:  # the gate retries for some minutes
-            return None
         if first.has_passed:
-            self.durations.update(first.durations)
+            durations.update(first.durations)
+        if self._may_show_for_free(commands, first):
+            if not (await run_check(commands, tree, limit, Reuse.NONE)).has_passed:
+                return None
+            self._warm_causes.add(first.cause)
+            return CheckFailure(command, first, is_warm=True)
         is_blamed = await self._investigate(commands, tree, edited, runs) is Blame.CHANGE
         return CheckFailure(command, runs[-1]) if is_blamed else None
+
+    def _first_limit(self, commands: SnapshotCommands) -> float:
+        if self.is_gated:
+            return min(self.seconds, OVERDUE_FACTOR * self._allowance)
+        usual = sum(self.job.durations.get(name, 0.0) for name in check_commands(commands.setup.check))
+        return self.seconds if self.may_be_slow else min(self.seconds, overdue_after(usual))
+
+    def _may_show_for_free(self, commands: SnapshotCommands, run: CommandOutcome) -> bool:
+        is_warm = commands.setup.fresh_check and not run.is_fresh
+        is_new = run.cause not in self._warm_causes and len(self._warm_causes) < MAX_WARM_FAILURES
+        return is_warm and is_new and run.status is CheckOutcome.FAILED
+
+    async def _judge_again(
+        self, commands: SnapshotCommands, tree: SnapshotTree, edited: SnapshotTree, earlier: CheckFailure
+    ) -> CheckFailure | None:
+        """Run edits once more whose failure the agent has seen. After a warm run, blame needs a control."""
+        outcome = await run_check(commands, edited, self.seconds, Reuse.NONE)
+        if outcome.has_passed:
+            await self._note_pass(earlier.outcome, is_warm=earlier.is_warm)
+            return None
+        if not outcome.has_verdict or outcome.may_be_outage:
+            return None
+        if earlier.is_warm and not (await run_check(commands, tree, self.seconds, Reuse.NONE)).has_passed:
+            return None
+        return CheckFailure(earlier.command, outcome)
+
+    async def _note_pass(self, failure: CommandOutcome, *, is_warm: bool) -> None:
+        """Report that edits have passed after a failure."""
+        doubt = "flaky or a cache was outdated" if is_warm else "flaky"
+        self.warn(f"{FLAKY_CHECK}, so it is {doubt}: {failure.cause}")
+        if is_warm and self.caches is not None:
+            await self.caches.distrust()
 
     async def _investigate(
         self, commands: SnapshotCommands, tree: SnapshotTree, edited: SnapshotTree, runs: list[CommandOutcome]
     ) -> Blame:
         """Judge the first run, and add those that blame needs. With `fresh_check`, they use no caches."""
-        first, unjudged = runs[0], runs.copy()
+        first = runs[0]
+        unjudged = [first]
         # The runs for blame may differ only in the edits: if one has installed, all do.
         commands = replace(commands, is_fresh=commands.setup.fresh_check or first.has_prepared)
 
-        async def run(files: SnapshotTree) -> CommandOutcome:
-            if not unjudged:
-                runs.append(await run_check(commands, files, self.seconds, Reuse.NONE))
-            unjudged.clear()
-            if runs[-1].earlier_failure:
-                self.warn(f"{FLAKY_CHECK}, so it is flaky: {runs[-1].earlier_failure}")
-            return runs[-1]
-
         async def fails_with_edits() -> bool:
-            outcome = await run(edited)
-            if outcome is not first and outcome.has_passed and not outcome.earlier_failure:
-                self.warn(f"{FLAKY_CHECK}, so it is flaky or a cache was outdated: {first.cause}")
+            if not unjudged:
+                runs.append(await run_check(commands, edited, self.seconds, Reuse.NONE))
+            outcome = unjudged.pop() if unjudged else runs[-1]
+            if outcome.earlier_failure:
+                self.warn(f"{FLAKY_CHECK}, so it is flaky: {outcome.earlier_failure}")
+            elif outcome.has_passed and outcome is not first:
+                await self._note_pass(first, is_warm=not first.is_fresh)
             return outcome.has_verdict and not outcome.has_passed
 
         async def passes_without_edits() -> bool:
-            outcome = await run(tree)
+            outcome = await run_check(commands, tree, self.seconds, Reuse.NONE)
             # It had no caches, so it counts only if nothing has been measured yet.
-            self.durations.update(outcome.durations | self.durations)
+            self.job.durations.update(outcome.durations | self.job.durations)
             return outcome.has_passed
 
         return await investigate(fails_with_edits, passes_without_edits)

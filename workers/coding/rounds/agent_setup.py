@@ -18,6 +18,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.coding.programs.managed_settings import install_managed_settings
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
+from codeconvoy.workers.coding.rounds.agent_check import JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
 from codeconvoy.workers.coding.turns.activities import RedisActivities
@@ -79,8 +80,8 @@ class Tools:
     """The source of messages for running agents."""
     transcripts: RedisPrompts | None = None
     folders: tuple[Path, ...] = ()
-    check_durations: LRUCache[str, dict[str, float]] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
-    """The `AgentCheck.durations` of each job."""
+    job_checks: LRUCache[str, JobChecks] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
+    """What is known of each job's check, by the job's id."""
 
     @property
     def held(self) -> HeldProposals:

@@ -56,6 +56,7 @@ def briefing_of(
         checks=checks,
         check_seconds=next((preflight.seconds for preflight in preflights if _is_complete(preflight)), 0.0),
         durations=preflights[0].durations if preflights else {},
+        scratch_seconds=preflights[0].scratch_seconds if preflights else 0.0,
         some_tests=tuple(dict.fromkeys(filter(None, selections))),
         network=network,
         other_goals=tuple(_described(goal) for goal in goals[:MAX_OTHER_GOALS]),

@@ -5,6 +5,7 @@ Its edits are stored as a draft every few minutes and, however it ends, before t
 
 import asyncio
 import logging
+import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -23,9 +24,10 @@ from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits
 from codeconvoy.workers.coding.programs.printed_events import Progress
-from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns, Tools
+from codeconvoy.workers.coding.rounds.cache_trust import LoggedCacheTrust
 from codeconvoy.workers.coding.rounds.checkpoints import Checkpoints
 from codeconvoy.workers.coding.rounds.commit_message import commit_message, split_off_commit
 from codeconvoy.workers.coding.rounds.drafts import (
@@ -109,13 +111,19 @@ async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
     commands = runs.commands.with_setup(
         check=view.base.check if view else "", check_report=gate.check_report if gate else ""
     )
+    briefing = run.briefing
+    measured = JobChecks(dict(briefing.durations), briefing.scratch_seconds)
+    # A campaign's briefing leaves out its other tasks, which are many.
+    agents = math.inf if task.terms.quota else 1 + len(briefing.other_goals) + briefing.more_goals
     return AgentCheck(
         # Without a gate, no later run could send back a change that only breaks a fresh clone.
         replace(commands, is_fresh=task.fresh_check and not task.terms.is_gated),
         task.deadline_seconds / CHECK_SHARE,
         runs.warnings.append,
         is_gated=task.terms.is_gated and gate is not None,
-        durations=tools.check_durations.setdefault(task.job_id, dict(run.briefing.durations)),
+        job=tools.job_checks.setdefault(task.job_id, measured),
+        agents=agents,
+        caches=LoggedCacheTrust(tools.writer, task),
         may_be_slow=task.terms.may_be_slow,
         show=run.show_check,
         round_ends=ends,

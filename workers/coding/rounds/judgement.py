@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from textwrap import shorten
 
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.gate_records import CACHE_ADVICE
 from codeconvoy.schemas.globs import compile_globs, matches
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
@@ -133,12 +134,15 @@ def _excess(collected: Collected) -> str:
 
 
 def failed_check(failure: CheckFailure) -> Objection:
-    command, outcome, overdue = failure
+    command, outcome, overdue, is_warm = failure
     if overdue:
         return Objection(overdue, messages.overdue_message(command, outcome.digest, overdue), is_fault=False)
     message = messages.check_message(command, outcome.digest, outcome.cause)
+    if is_warm:
+        message += f"\n\n{CACHE_ADVICE}"
     reason = f"the check fails with its edits: {outcome.cause}"
-    return Objection(reason, message, check_cause=outcome.cause, failed_tests=outcome.name_failed_tests())
+    tests = outcome.name_failed_tests()
+    return Objection(reason, message, is_fault=not is_warm, check_cause=outcome.cause, failed_tests=tests)
 
 
 def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:

@@ -151,7 +151,7 @@ class AgentRun:
                 return verdict
             objection, message = verdict, verdict.message
             failed_turns += objection.is_fault
-            self._fault = objection.phrase if objection.is_fault else ""
+            self._fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             self._activity = msgspec.structs.replace(self._activity, fault=self._fault)
             await self.activities.write(self.task.task_id, self._activity)
         hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""

@@ -59,6 +59,7 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The measured time of the slowest command; 0: unknown."""
     durations: dict[str, float] = {}
     """The preflight's `Checked.durations`."""
+    scratch_seconds: float = 0.0
     some_tests: tuple[str, ...] = ()
     """Commands that run only some tests, with placeholders in capitals."""
     network: Network = Network.INTERNET

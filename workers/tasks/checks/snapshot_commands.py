@@ -172,9 +172,9 @@ class SnapshotCommands:
     ) -> CommandOutcome:
         """Run a command of the check, unless an earlier pass may replace the run."""
         passes = await asyncio.to_thread(self.passes_of, command, part.name, tree)
-        if part.reuse is Reuse.SAME_TREE:
+        if part.reuse is not Reuse.NONE:
             installed = None if self.is_fresh else _name_of(await part.prepare.get(self, tree))
-            if passed := await asyncio.to_thread(passes.recall, installed):
+            if passed := await asyncio.to_thread(passes.recall, installed, part.reuse):
                 which = "of this job, without caches," if passed.is_fresh else "of the last hour"
                 note = f"[not run again: a pass {which} was made on the same files]"
                 self.log.note("\n".join(filter(None, (f"$ {command}", passed.output, note))))
@@ -236,7 +236,8 @@ class SnapshotCommands:
             if warm is not None and not (stdio or arguments):
                 await warm.keep(command, project.sandbox, outcome.timed_out or outcome.exit_code > _SIGNALLED)
         has_prepared = prepared is not None and not prepared.is_reused
-        return replace(outcome, is_fresh=is_fresh, has_prepared=has_prepared)
+        has_build_cache = bool(warm and warm.found)
+        return replace(outcome, is_fresh=is_fresh, has_prepared=has_prepared, has_build_cache=has_build_cache)
 
     async def _with_toolchain_builds(
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, warm: WarmStart | None

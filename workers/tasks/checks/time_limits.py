@@ -1,4 +1,4 @@
-"""Derives from measured durations whether a check is quick, and when it is overdue. Pure.
+"""Derives from measured durations which runs are worth their time, and when one is overdue. Pure.
 
 No limit can tell a hang from a test that is meant to be slow. So an overdue run is not a failure: the change
 gets the whole time limit if it still printed output, or if its agent keeps it.
@@ -7,8 +7,9 @@ gets the whole time limit if it still printed output, or if its agent keeps it.
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
-QUICK_SECONDS = 5.0
-"""A command that takes less than this runs after each turn. A slower one runs only at the gate."""
+ROUND_SECONDS = 4.0
+"""About the time that it takes to return a change from the gate to its agent, in a new checkout."""
+MIN_SHARERS = 4
 OVERDUE_FACTOR, MIN_OVERDUE_SECONDS = 3, 120.0
 MIN_SLOWDOWN = 2
 """Below `OVERDUE_FACTOR`, since the run without a change may itself be a little slower than usual."""
@@ -18,6 +19,19 @@ PATIENCE_SECONDS = 180.0
 """The time for which a failure that may be an outage is retried."""
 MIN_PAUSE_SECONDS = 5.0
 MAX_PAUSE_SECONDS = 45.0
+
+
+def time_after_turn(scratch_seconds: float, agents: float) -> float:
+    """Return how long a command may take if it is to run after each turn, and not only at the gate.
+
+    All agents together should spend about one run from scratch, which a failure at the gate would waste.
+    """
+    return ROUND_SECONDS + scratch_seconds / max(MIN_SHARERS, agents)
+
+
+def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
+    """Return whether the gate should search with warm runs, although their passes land nothing."""
+    return ROUND_SECONDS + 2 * warm_seconds <= scratch_seconds
 
 
 def overdue_after(usual_seconds: float) -> float:

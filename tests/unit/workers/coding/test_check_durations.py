@@ -8,7 +8,7 @@ import pytest
 from msgspec import structs
 
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, JobChecks
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
@@ -28,7 +28,7 @@ class Turn:
         (self.checkout.path / "a.py").write_bytes(b"x = 2\n")
         self.preparations, self.runs = Preparations(tmp_path), []
 
-    def check(self, check, durations, is_gated=True, **setup):
+    def check(self, check, durations, is_gated=True, scratch_seconds=0, agents=1, **setup):
         runs = self.runs
 
         class Timed(SnapshotCommands):
@@ -39,7 +39,9 @@ class Turn:
                 return CommandOutcome(status, exit_code=int(needed > seconds), seconds=min(needed, seconds))
 
         commands = Timed(self.preparations, CheckSetup(check=check, **setup))
-        return AgentCheck(commands, LIMIT, is_gated=is_gated, durations=durations)
+        return AgentCheck(
+            commands, LIMIT, is_gated=is_gated, job=JobChecks(durations, scratch_seconds), agents=agents
+        )
 
     def end(self, check):
         return asyncio.run(check.failure(self.checkout.tree, collect(self.checkout).edits))
@@ -57,12 +59,18 @@ def test_a_slow_command_is_left_to_the_gate_if_there_is_one(turn, is_gated, comm
     assert {command for command, _ in turn.runs} == commands
 
 
+@pytest.mark.parametrize(("scratch", "agents", "runs"), [(50, 3, 1), (12, 3, 0), (50, 30, 0)])
+def test_a_warm_run_is_made_if_all_of_them_cost_about_one_run_from_scratch(turn, scratch, agents, runs):
+    assert turn.end(turn.check("10 10", {"": 10}, scratch_seconds=scratch, agents=agents)) is None
+    assert len(turn.runs) == runs
+
+
 def test_the_report_of_a_command_that_is_left_out_is_not_missed(turn):
     check = turn.check({"lint": "1 1", "test": "30 30"}, {"test": 30}, check_report="junit.xml")
     assert (turn.end(check), turn.runs) == (None, [("1 1", 1)])
 
 
-@pytest.mark.parametrize(("command", "runs"), [("30 30", 1), ("1 30", 1), ("300 300", 2)])
+@pytest.mark.parametrize(("command", "runs"), [("9 9", 1), ("1 9", 1), ("300 300", 1)])
 def test_a_command_that_turns_out_to_be_slow_is_not_run_for_the_next_agent(turn, command, runs):
     durations = {}
     for _ in range(3):
@@ -70,16 +78,22 @@ def test_a_command_that_turns_out_to_be_slow_is_not_run_for_the_next_agent(turn,
     assert len(turn.runs) == runs
 
 
-@pytest.mark.parametrize("is_gated", [False, True])
-def test_the_agent_hears_of_a_hang_after_two_minutes(turn, is_gated):
-    failure = turn.end(turn.check(f"1 {FOREVER}", {"": 1}, is_gated))
+def test_a_hang_is_left_to_the_gate_and_spares_no_other_agent_its_run(turn):
+    durations = {"": 1}
+    assert turn.end(turn.check(f"1 {FOREVER}", durations)) is None
+    assert [seconds for _, seconds in turn.runs] == [12]
+    assert durations == {"": 1}
+
+
+def test_without_a_gate_the_agent_hears_of_a_hang_after_two_minutes(turn):
+    failure = turn.end(turn.check(f"1 {FOREVER}", {"": 1}, is_gated=False))
     assert failure.overdue == "the check was stopped after 120 s; without this change it takes 1 s"
     assert [seconds for _, seconds in turn.runs] == [120, 1]
 
 
 @pytest.mark.parametrize(("seconds", "is_blamed"), [(300, False), (FOREVER, True)])
 def test_an_agent_that_keeps_its_edits_gets_the_whole_time_limit(turn, seconds, is_blamed):
-    check = turn.check(f"1 {seconds}", {"": 1})
+    check = turn.check(f"1 {seconds}", {"": 1}, is_gated=False)
     assert turn.end(check).overdue
     failure = turn.end(check)
     assert (bool(failure), turn.runs[-1][1]) == (is_blamed, min(seconds, LIMIT))
@@ -89,19 +103,6 @@ def test_an_agent_that_keeps_its_edits_gets_the_whole_time_limit(turn, seconds, 
 def test_without_a_gate_a_check_that_is_slower_than_measured_still_runs_to_its_end(turn):
     assert turn.end(turn.check("200 210", {"": 1}, is_gated=False)) is None
     assert turn.runs[-1][1] == 210
-
-
-def test_the_first_run_that_is_stopped_spares_the_waiting_agents_theirs(turn):
-    durations, seen = {}, []
-    check = turn.check("300 300", durations)
-
-    class Watched(type(check.commands)):
-        async def run(self, *arguments, **options):
-            seen.append(dict(durations))
-            return await super().run(*arguments, **options)
-
-    check.commands = Watched(turn.preparations, check.commands.setup)
-    assert (turn.end(check), seen) == (None, [{}, {"": 120}])
 
 
 def test_a_round_does_not_miss_its_deadline_while_it_waits_for_a_core(turn, monkeypatch):
@@ -145,7 +146,7 @@ def test_the_output_names_the_wait_for_a_core(turn, monkeypatch):
 @pytest.mark.sandbox
 @pytest.mark.parametrize(("inputs", "runs"), [(("a.py",), 0), (("package.json",), 1)])
 def test_a_slow_prepare_that_would_run_again_is_left_to_the_gate(turn, monkeypatch, inputs, runs):
-    monkeypatch.setattr("codeconvoy.workers.coding.rounds.agent_check.QUICK_SECONDS", 1e-9)
+    monkeypatch.setattr("codeconvoy.workers.coding.rounds.agent_check.time_after_turn", lambda *_: 1e-9)
     check = turn.check("0 0", {}, prepare="true", prepare_inputs=inputs)
     asyncio.run(check.commands.prepare(turn.checkout.tree))
     assert (turn.end(check), len(turn.runs)) == (None, runs)
@@ -167,7 +168,7 @@ def test_the_running_command_is_shown_by_its_name(turn):
         async with asyncio.timeout(60):
             while await shown.get() != ("api",):
                 pass
-        check.durations["api"] = 30  # as if another agent's run had just ended
+        check.job.durations["api"] = 30  # as if another agent's run had just ended
         return await running
 
     assert asyncio.run(watch()) is None

@@ -58,6 +58,8 @@ class CommandOutcome:
     """At least one command was not run again."""
     is_fresh: bool = False
     """The run has reused nothing but downloads."""
+    has_build_cache: bool = False
+    """The command has started with what an earlier run had built."""
     has_prepared: bool = False
     """`prepare` has run for it."""
     may_be_outage: bool = False

@@ -24,6 +24,7 @@ from codeconvoy.schemas import decoding
 from codeconvoy.workers.isolation.prepared.inputs import digest, history_of
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.tasks.checks.commands.timings import CommandTimes
 
 VALID_SECONDS = 3600
 """A check may also depend on the clock, or on a file of the machine that no fingerprint covers."""
@@ -39,6 +40,8 @@ class Reuse(Enum):
 
     NONE = auto()
     SAME_TREE = auto()
+    SAME_FILES = auto()
+    """Also a pass from scratch with another git history, as before `convoy apply`. For a preflight."""
 
 
 class StoredPass(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,21 +70,29 @@ class CommandPasses:
     tree: SnapshotTree
     job_id: str = ""
 
-    def recall(self, prepared: str | None) -> CommandOutcome | None:
+    @property
+    def times(self) -> CommandTimes:
+        return CommandTimes(self.directory.with_name("timings"), self.key)
+
+    def recall(self, prepared: str | None, reuse: Reuse) -> CommandOutcome | None:
         """Return the pass that may replace a run with this result of `prepare`; None: a run from scratch."""
-        stored = _read(self._path, StoredPass)
-        if stored is None or self._earlier_failure() is not None:
+        if self._earlier_failure() is not None:
+            return None
+        if reuse is Reuse.SAME_FILES and prepared is not None:
+            for other in self._on_same_files():
+                if other.outcome.is_fresh:
+                    return _remembered(other, is_fresh=False)
+        if (stored := _read(self._path, StoredPass)) is None:
             return None
         # Since an earlier job's pass, the date or the package index may have changed.
         is_fresh = stored.outcome.is_fresh and bool(self.job_id) and stored.job_id == self.job_id
         if not (is_fresh if prepared is None else stored.prepared == prepared):
             return None
-        return replace(
-            stored.outcome, is_remembered=True, has_older_pass=True, is_fresh=is_fresh, has_prepared=False
-        )
+        return _remembered(stored, is_fresh=is_fresh)
 
     def record(self, outcome: CommandOutcome, prepared: str) -> CommandOutcome:
         """Store a run, and return its outcome with the `earlier_failure` that shows it to be flaky."""
+        self.times.record(outcome)
         if not outcome.has_passed:
             self._record_failure(outcome)
             return outcome
@@ -95,11 +106,15 @@ class CommandPasses:
 
     def _record_failure(self, outcome: CommandOutcome) -> None:
         """If a pass would have replaced the failed run, all passes are forgotten."""
-        if _read(self._path, StoredPass):
+        if self._on_same_files():
             for path in self.directory.glob(f"{self.key}.*"):
                 path.unlink(missing_ok=True)
         if self.job_id and not outcome.timed_out:  # the next run may simply have more time
             self._write(self._failure_path, StoredFailure(cause=outcome.cause, is_fresh=outcome.is_fresh))
+
+    def _on_same_files(self) -> list[StoredPass]:
+        passes = (_read(path, StoredPass) for path in self.directory.glob(f"{self._path.stem}.*"))
+        return [stored for stored in passes if stored is not None]
 
     def _earlier_failure(self) -> StoredFailure | None:
         return _read(self._failure_path, StoredFailure) if self.job_id else None
@@ -122,8 +137,15 @@ class CommandPasses:
     @cached_property
     def _path(self) -> Path:
         tree = self.tree
-        files = tree.history.store.repo[tree.commit()].peel(pygit2.Tree).id
-        return self.directory / f"{self.key}.{digest(str(files), history_of(tree), sorted(tree.missing))}"
+        tree_id = tree.history.store.repo[tree.commit()].peel(pygit2.Tree).id
+        files = digest(str(tree_id), sorted(tree.missing))
+        return self.directory / f"{self.key}.{files}.{digest(files, history_of(tree))}"
+
+
+def _remembered(stored: StoredPass, *, is_fresh: bool) -> CommandOutcome:
+    return replace(
+        stored.outcome, is_remembered=True, has_older_pass=True, is_fresh=is_fresh, has_prepared=False
+    )
 
 
 def remove_passes(directory: Path, before: float = 0.0) -> None:

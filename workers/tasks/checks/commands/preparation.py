@@ -183,7 +183,11 @@ class Preparations:
         key, selected = self.key(command, tree, directory), select_inputs(command, inputs, directory, tree)
         if self._find(_Run(command, tree, directory, key, selected, CommandLog(), is_fresh=False)):
             return 0.0
-        latest = self._cache.find(key, lambda result: result.build is None)
+        return self.latest_seconds(command, tree, directory)
+
+    def latest_seconds(self, command: str, tree: SnapshotTree, directory: str) -> float:
+        """Return the seconds of a command's latest run; 0 if there is none. This blocks."""
+        latest = self._cache.find(self.key(command, tree, directory), lambda result: result.build is None)
         return latest.manifest.seconds if latest else 0.0
 
     async def warm_start(

@@ -41,6 +41,8 @@ class Backlog:
     _tickets: dict[int, _Ticket] = field(default_factory=dict)
     _slow: LRUCache[object, float] = field(default_factory=_remember)
     """When edits were found slow, by their fingerprint."""
+    _failed_warm: LRUCache[object, float] = field(default_factory=_remember)
+    """When edits were sent back for a warm run, by their fingerprint."""
     _uninstalled: LRUCache[object, float] = field(default_factory=_remember)
     """When a job's edits were first postponed because they can't be installed."""
     _asked: LRUCache[object, float] = field(default_factory=_remember)
@@ -73,6 +75,9 @@ class Backlog:
         ticket = self._tickets.get(entry.proposal)
         return ticket is not None and ticket.edits in self._slow
 
+    def has_failed_warm(self, entry: QueueEntry) -> bool:
+        return self._tickets[entry.proposal].edits in self._failed_warm
+
     def standing_of(self, item: Stacked, now: float, patience: float) -> Standing:
         entry = item.entry
         ticket = self._tickets[entry.proposal]
@@ -104,6 +109,8 @@ class Backlog:
         self._asked[entry.task_id, doubt] = now
         if doubt is Doubt.SLOW:
             self._slow[self._tickets[entry.proposal].edits] = now
+        elif doubt is Doubt.CACHE:
+            self._failed_warm[self._tickets[entry.proposal].edits] = now
 
     def unblock(self) -> None:
         """Note that the head has passed, or a change has landed."""

@@ -24,6 +24,8 @@ class CheckRun(CommandOutcome):
 
     tests: tuple[str, ...] = ()
     """The tests to which the run was limited; empty: it was the whole check."""
+    is_warm: bool = False
+    """The run was the whole check with caches, although the job wants verdicts from scratch."""
     is_cut_short: bool = False
     """The run was stopped before the gate's time limit, because it took far longer than the others."""
     arguments: Mapping[str, str] = field(default_factory=dict)
@@ -40,7 +42,7 @@ class CheckRun(CommandOutcome):
     @property
     def is_verdict(self) -> bool:
         """Whether the run may land or blame a change. The others only guide the search."""
-        return not self.tests
+        return not (self.tests or self.is_warm)
 
 
 class Doubt(Enum):
@@ -52,6 +54,8 @@ class Doubt(Enum):
     """`prepare` or a service fails, perhaps in an outage."""
     SLOW = auto()
     """The run was cut short, and might still have passed."""
+    CACHE = auto()
+    """The run has used caches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +91,8 @@ class Evidence:
     is_half_landed: bool = False
     """The head is inside a batch, so it may be red only because the rest of that batch is missing."""
     can_recheck: bool = False
+    prefers_warm: bool = False
+    """A run with caches is much cheaper than a verdict, and the job still trusts them."""
     needs_check: bool = False
     """The first proposal has a merge that must never land unchecked."""
     deleted: Mapping[int, Collection[str]] = field(default_factory=dict)

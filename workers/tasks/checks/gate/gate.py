@@ -14,7 +14,14 @@ from cachetools import LRUCache
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import TornState, Unavailable
-from codeconvoy.schemas.gate_records import RED_HEAD, Basis, CheckOutcome, GateSettings, HeadChecked
+from codeconvoy.schemas.gate_records import (
+    RED_HEAD,
+    Basis,
+    CacheMisled,
+    CheckOutcome,
+    GateSettings,
+    HeadChecked,
+)
 from codeconvoy.schemas.job.gate import expects_proposals, gate_task
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.proposals import ProposalRecord
@@ -44,7 +51,7 @@ from codeconvoy.workers.tasks.checks.gate.rejections import rejection_of
 from codeconvoy.workers.tasks.checks.gate.search import LandBatch, Postpone, RunChecks, SendBack, next_move
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
 from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
-from codeconvoy.workers.tasks.checks.time_limits import patience_within, pause_after
+from codeconvoy.workers.tasks.checks.time_limits import is_much_cheaper, patience_within, pause_after
 from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
 
 MAX_REMEMBERED = 64
@@ -167,7 +174,8 @@ class Gate:
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
         """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
         memory = self._memory_of(head)
-        memory.measure(checked.seconds, sum(checked.durations.values()))
+        memory.measure(max(checked.seconds, checked.scratch_seconds))
+        memory.warm = max(checked.durations.values(), default=0.0)
         clean, status = self._checks.clean, CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
         await self._record_head(head, CheckRun(status, clean(checked.detail), cause=clean(checked.cause)))
 
@@ -239,12 +247,22 @@ class Gate:
         """Land a batch, unless a proposal has to go back first because it weakens tests."""
         is_fresh = any(run.has_passed and run.is_fresh and run.is_verdict for run in memory.runs_on(size))
         stack = replace(stack, is_fresh=is_fresh)
+        if basis is Basis.PASSED:
+            await self._note_wrong_caches(stack, memory, size)
         records, is_current = stack.batch(size, basis), partial(self._is_current, stack, size)
         if self._snapshots is not None:
             inspection = Inspection(self._snapshots, self._checks, stack, memory, self._step_id(stack.head))
             records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
         if await is_current():
             await self._write(records)
+
+    async def _note_wrong_caches(self, stack: Stack, memory: CheckMemory, size: int) -> None:
+        """Record the jobs whose changes have failed a warm run, and have now passed as they were."""
+        entries = [item.entry for item in stack.items[:size]]
+        has_failed = any(run.is_warm and run.status is CheckOutcome.FAILED for run in memory.runs_on(size))
+        misled = {entry.job_id for entry in entries if has_failed or memory.backlog.has_failed_warm(entry)}
+        for job_id in sorted(misled.difference(stack.head.gate.misled_jobs)):
+            await self._checks.write(stack.head.name, CacheMisled(job_id=job_id))
 
     def _memory_of(self, head: WorkspaceView) -> CheckMemory:
         memory = self._memories.get(head.name)
@@ -267,6 +285,7 @@ class Gate:
         # One of the working agents may be about to repair the head.
         if Doubt.HEAD in standing.expired and await self._has_working_agents(first.entry.job_id):
             standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
+        may_be_warm = _settings(head).fresh_check and first.entry.job_id not in gate.misled_jobs
         return Evidence(
             runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
             first=standing,
@@ -276,6 +295,7 @@ class Gate:
             has_head_passed=gate.green == head.changes,
             is_half_landed=gate.turn is not None and gate.turn.head == head.changes,
             can_recheck=bool(_settings(head).recheck),
+            prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),
             needs_check=first.proposed.needs_check,
             deleted={
                 prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
@@ -292,7 +312,7 @@ class Gate:
         order = memory.moves = memory.moves + 1
         # The runs for blame may differ only in the change: if one has installed, all do.
         failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
-        is_fresh = not move.tests and (settings.fresh_check or any(run.has_prepared for run in failures))
+        needs_fresh = settings.fresh_check or any(run.has_prepared for run in failures)
 
         async def run(prefix: int) -> None:
             begun = _now()
@@ -304,10 +324,13 @@ class Gate:
                 move.tests,
                 arguments=memory.arguments_for(move.tests),
                 reuse=Reuse.SAME_TREE if prefix else Reuse.NONE,  # a control run is never from memory
-                is_fresh=is_fresh,
+                is_fresh=needs_fresh and not (move.tests or move.is_warm),
+                is_warm=move.is_warm,
                 job_id=first.job_id,
             )
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
+            if move.is_warm and not ended.is_warm:  # there is nothing to reuse
+                memory.warm = math.inf
             is_cut_short = ended.timed_out and seconds < settings.seconds
             # Once this prefix is the head, an older pass must not count as a run after the failure.
             place = 0 if ended.has_passed and ended.has_older_pass else order

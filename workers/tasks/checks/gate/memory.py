@@ -43,7 +43,9 @@ class CheckMemory:
     slowest: float | None = None
     """The duration of the slowest whole run that has ended by itself, in seconds."""
     latest: float = 0.0
-    """The duration of the latest one."""
+    """The duration of the latest verdict, with `prepare`."""
+    warm: float = 0.0
+    """The same of the latest warm run; 0 if it has yet to be tried."""
     batch_size: int = FIRST_BATCH
     """The most proposals in the next stack. The larger a stack that fails, the longer the search in it."""
     backlog: Backlog = field(default_factory=Backlog)
@@ -84,12 +86,16 @@ class CheckMemory:
 
     def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
         self.runs_on(prefix).append(run)
-        if run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED) and run.is_verdict:
-            self.measure(run.seconds, seconds)
+        has_ended = run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
+        if has_ended and run.is_verdict:
+            self.measure(max(run.seconds, seconds))
+        elif run.is_warm and not run.is_remembered and run.has_passed:
+            self.warm = seconds
 
-    def measure(self, seconds: float, total: float) -> None:
-        """Note the duration of a run's slowest command, and that of all of the run."""
-        self.slowest, self.latest = max(seconds, total, self.slowest or 0.0), seconds
+    def measure(self, seconds: float) -> None:
+        """Note the duration of a verdict."""
+        self.slowest = max(seconds, self.slowest or 0.0)
+        self.latest = seconds
 
     def note_landing(self, size: int) -> None:
         """Let the next stack grow if all of this one lands."""

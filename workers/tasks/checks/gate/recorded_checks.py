@@ -38,7 +38,7 @@ class RecordedChecks:
             run_id=ids.derived("run", step, request.prefix, len(earlier)),
             head=head.changes,
             tasks=tuple(item.entry.task_id for item in request.stack.items[: request.prefix]),
-            is_recheck=bool(request.tests or request.unedited),
+            is_recheck=bool(request.tests or request.unedited) or request.is_warm,
             step=step,
         )
         started, run = clock(), CheckRun(CheckOutcome.CANCELLED)
@@ -48,7 +48,11 @@ class RecordedChecks:
                 replace(request, report=partial(self._report, head.name, begun.run_id))
             )
             run = replace(
-                run, output=self.clean(run.output), cause=self.clean(run.cause), tests=request.tests
+                run,
+                output=self.clean(run.output),
+                cause=self.clean(run.cause),
+                tests=request.tests,
+                is_warm=request.is_warm and not run.is_fresh,
             )
             return run
         finally:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.gate_records import RED_HEAD, SLOW_ADVICE, CheckFailed
+from codeconvoy.schemas.gate_records import CACHE_ADVICE, RED_HEAD, SLOW_ADVICE, CheckFailed
 from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.workers.tasks.checks.commands.causes import NAMED_TESTS, describe_failed, shorten
 from codeconvoy.workers.tasks.checks.gate.evidence import Doubt, Evidence
@@ -17,6 +17,7 @@ _ADVICE = {
         "cause is an outage and not your change, keep the change as it is, and just say so."
     ),
     Doubt.SLOW: SLOW_ADVICE,
+    Doubt.CACHE: CACHE_ADVICE,
 }
 _UNPROVEN = "it fails without the change too, and its merge lands only with a check that passes"
 

@@ -1,14 +1,15 @@
 """The gate's policy: its next move, from the runs so far. Pure, and no part of any log.
 
 1. A prefix that has passed lands. The whole stack is checked first.
-2. After a failure, the search narrows down to the first proposal. `recheck` only guides it.
-3. That proposal is blamed if it fails, a new run of the head does not, and it fails again alone.
+2. After a failure, the search narrows down to the first proposal. `recheck` and warm runs only guide it.
+3. If that proposal fails a warm run that the head passes, its agent gets the output, once for free.
+   It is blamed if it fails, a new run of the head does not, and it fails again alone.
 4. If it can't be installed or is slow, it waits behind the others. Then its agent is asked, once for free.
 5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
    lands if the workspace has ever passed. If it has not, changes land one at a time.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
 from codeconvoy.workers.tasks.checks.gate.evidence import (
@@ -32,6 +33,8 @@ class RunChecks:
     prefixes: tuple[int, ...]
     tests: tuple[str, ...] = ()
     """The tests to run; empty: the whole check."""
+    is_warm: bool = False
+    """The whole check may use caches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +156,7 @@ def _find_culprit(evidence: Evidence, failing: int) -> Move:
     first_bad = min((prefix for prefix, fails in signs.items() if fails), default=failing)
     last_good = max((prefix for prefix in signs if prefix < first_bad), default=0)
     if first_bad - last_good > 1:
-        return RunChecks(_spread(last_good, first_bad, evidence.width), guide.tests)
+        return replace(guide, prefixes=_spread(last_good, first_bad, evidence.width))
     return RunChecks((last_good,)) if last_good else _judge_first(evidence)
 
 
@@ -163,17 +166,21 @@ def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
     tests = tuple(sorted(evidence.regressions(failing, verdict).failed))[:MAX_RECHECKED]
     if evidence.can_recheck and tests and "" not in map(verdict.arguments.get, tests):
         return RunChecks((), tests)
-    return None
+    return RunChecks((), is_warm=True) if evidence.prefers_warm else None
 
 
 def _read_guide(evidence: Evidence, guide: RunChecks, failing: int) -> dict[int, bool]:
     """Return whether the guide has failed, for each prefix on which it has run."""
-    # Only the report counts: `recheck` also fails on a prefix that doesn't have such a test yet.
+
+    def has_failed(run: CheckRun) -> bool:
+        # `recheck` also fails on a prefix that doesn't have such a test yet, and a warm run on a red head.
+        return not run.failed_tests.isdisjoint(run.tests) if run.tests else _is_worse(evidence, 1, run)
+
     return {
-        prefix: not run.failed_tests.isdisjoint(guide.tests)
+        prefix: has_failed(run)
         for prefix in range(failing + 1)
         for run in evidence.runs_on(prefix)
-        if run.tests == guide.tests
+        if (run.tests, run.is_warm) == (guide.tests, guide.is_warm)
     }
 
 
@@ -187,7 +194,9 @@ def _spread(low: int, high: int, count: int) -> tuple[int, ...]:
 
 
 def _judge_first(evidence: Evidence) -> Move:
-    """Decide about the first proposal, which is suspected. Only its own verdicts can send it back."""
+    """Decide about the first proposal, which is suspected. Only its own verdicts can cost it a round."""
+    if move := _show_early(evidence):
+        return move
     alone = evidence.verdicts(1)
     control = evidence.head
     failures = [run for run in evidence.runs_on(1) if not run.has_passed]
@@ -213,6 +222,22 @@ def _judge_first(evidence: Evidence) -> Move:
     if evidence.is_flaky and doubt is None and len(alone) < FLAKY_FAILURES:
         return _RUN_ALONE
     return SendBack(last, doubt, evidence.regressions(1, last))
+
+
+def _show_early(evidence: Evidence) -> Move | None:
+    """Show the agent a failure from warm runs, which takes much less time than blame."""
+    is_possible = evidence.prefers_warm and evidence.is_green and Doubt.CACHE in evidence.first.free
+    if not is_possible or any(map(_doubt_about, evidence.runs_on(1))):
+        return None
+    if not (warm := [run for run in evidence.runs_on(1) if run.is_warm]):
+        return RunChecks((1,), is_warm=True)
+    if warm[-1].status is not CheckOutcome.FAILED:
+        return None
+    if not (controls := [run for run in evidence.runs_on(0) if run.is_warm and run.order > warm[-1].order]):
+        return RunChecks((0,), is_warm=True)
+    if not controls[-1].has_passed:
+        return None
+    return SendBack(warm[-1], Doubt.CACHE, evidence.regressions(1, warm[-1]))
 
 
 def _doubt_about(run: CheckRun) -> Doubt | None:

@@ -19,6 +19,7 @@ from codeconvoy.workers.tasks.checks.preflight.diagnosis import (
     diagnose_check,
     remedy_for_prepare,
 )
+from codeconvoy.workers.tasks.checks.preflight.durations import with_durations
 from codeconvoy.workers.tasks.checks.preflight.ignored_files import name_ignored_files
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
@@ -43,7 +44,7 @@ async def run_preflight(
     commands: SnapshotCommands,
     tree: SnapshotTree,
     seconds: float = CHECK_SECONDS,
-    reuse: Reuse = Reuse.SAME_TREE,
+    reuse: Reuse = Reuse.SAME_FILES,
 ) -> Checked:
     """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
 
@@ -68,7 +69,8 @@ async def run_preflight(
     warnings = "".join(
         f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems
     )
-    checked = replace(verdict, reason=verdict.reason + warnings, remedy=remedy, durations=outcome.durations)
+    checked = replace(verdict, reason=verdict.reason + warnings, remedy=remedy)
+    checked = await with_durations(checked, outcome, commands, tree)
     return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
 
 

@@ -1,0 +1,34 @@
+"""Reads and records on the workspace's log whether a job still relies on runs with caches."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.gate_records import CacheMisled
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.coding.rounds.agent_check import CacheTrust
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+
+@dataclass(frozen=True, slots=True)
+class LoggedCacheTrust(CacheTrust):
+    """Shared with the job's other workers and its gate. An outage costs at most one needless turn."""
+
+    writer: ProposalWriter
+    task: Task
+
+    @override
+    async def is_trusted(self) -> bool:
+        try:
+            view = await self.writer.workspaces.view(self.task.workspace)
+        except Unavailable:
+            return True
+        return view is None or self.task.job_id not in view.gate.misled_jobs
+
+    @override
+    async def distrust(self) -> None:
+        record = self.writer.ownerless(self.task.workspace, "", CacheMisled(job_id=self.task.job_id))
+        with suppress(Unavailable):
+            await self.writer.append(record)

@@ -1,0 +1,43 @@
+"""Remembers on disk how long a command of a check takes with build caches and without them.
+
+A job's preflight sees only one of the two, and the other may have been measured days ago.
+"""
+
+import logging
+import secrets
+from dataclasses import dataclass
+from pathlib import Path
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class CommandTimes:
+    """The latest durations of one command in one environment, without `prepare`. All calls block."""
+
+    directory: Path
+    key: str
+    """See `CommandPasses.key`."""
+
+    def read(self, *, has_build_cache: bool) -> float | None:
+        try:
+            return float(self._path(has_build_cache).read_text())
+        except (OSError, ValueError):  # absent or damaged
+            return None
+
+    def record(self, outcome: CommandOutcome) -> None:
+        if outcome.status is not CheckOutcome.PASSED:  # a failure may end a run early
+            return
+        new = self.directory / f"new.{secrets.token_hex(8)}"
+        try:
+            self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            new.write_text(str(outcome.seconds))
+            new.replace(self._path(outcome.has_build_cache))
+        except OSError as error:  # it is only measured again
+            logger.warning("the duration of the check was not stored: %s", error)
+
+    def _path(self, has_build_cache: bool) -> Path:
+        return self.directory / f"{self.key}.{'warm' if has_build_cache else 'cold'}"

@@ -93,7 +93,7 @@ def measure_red(testbed: BenchTestbed, *, has_recheck: bool) -> Iterator[Figure]
     """Count the runs if a tenth of the goals add a failing test at first."""
     goals = GOALS if testbed.scale else 2
     measured = _Case(testbed, has_recheck).run_goals(goals, red=max(1, goals // 10))
-    case, aim = ("a tenth red", 0.5) if has_recheck else ("a tenth red, no report", 1.0)
+    case, aim = ("a tenth red", 0.6) if has_recheck else ("a tenth red, no report", 1.0)
     yield Figure(f"whole runs, {case}", measured.whole_runs, "", "goals", goals, aim, True, measured.how)
     if has_recheck:
         yield Figure(f"runs of recheck, {case}", measured.rechecks, "", "goals", goals)

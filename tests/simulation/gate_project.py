@@ -5,7 +5,7 @@ until a change makes it `SOUND`.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from random import Random
 
@@ -84,7 +84,8 @@ class Project:
         traits = set(tree.values())
         outage = self.outage if 0 <= now - self.outage_begins < self.outage_seconds else None
         if outage is Outage.INDEX or Trait.UNINSTALLABLE in traits:
-            return CheckRun.without(Prerequisite.PREPARE, "no such package", "prepare failed")
+            failed_install = CheckRun.without(Prerequisite.PREPARE, "no such package", "prepare failed")
+            return replace(failed_install, may_be_outage=True)
         if not tree.keys() | {"flaky", "network"} >= set(request.tests):  # as pytest does
             return CheckRun(CheckOutcome.FAILED, "not found")
         seconds = self.seconds * RECHECK_SHARE if request.tests else self._duration(traits)

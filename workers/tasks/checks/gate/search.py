@@ -12,6 +12,7 @@
 from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
+from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.gate.evidence import (
     FLAKY_FAILURES,
     CheckRun,
@@ -207,8 +208,9 @@ def _judge_first(evidence: Evidence) -> Move:
     last = alone[-1]
     first = evidence.first
     doubt = _doubt_about(last)
-    if doubt is Doubt.INSTALL and doubt not in first.expired:
-        return Postpone(doubt, last)
+    may_recover = last.may_be_outage or last.failed_prerequisite is Prerequisite.SERVICE
+    if may_recover and Doubt.INSTALL not in first.expired:
+        return Postpone(Doubt.INSTALL, last)
     if doubt is Doubt.SLOW and not (first.has_agent and is_overdue(last, control)):
         return Postpone(doubt, last)
     if doubt is Doubt.SLOW and doubt in first.free:

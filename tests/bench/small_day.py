@@ -9,7 +9,7 @@ import shlex
 import subprocess
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -31,11 +31,16 @@ MENDED = "MENDED.txt"
 class Stopwatch(dict[str, float]):
     """The seconds of each part of a day."""
 
+    def __init__(self, say: Callable[[str], None]) -> None:
+        super().__init__()
+        self._say = say
+
     @contextmanager
     def timing(self, part: str) -> Iterator[None]:
         began = time.monotonic()
         yield
         self[part] = time.monotonic() - began
+        self._say(f"{part}: {self[part]:.0f} s")
 
     def __str__(self) -> str:
         return ", ".join(f"{part} {seconds:.0f} s" for part, seconds in self.items())
@@ -45,11 +50,12 @@ def measure(language: str, testbed: BenchTestbed) -> Iterator[Figure]:
     project = PROJECTS[language]
     repo = testbed.directory / language
     project.fetch(repo)
-    script = _by_hand(project, repo, testbed.directory)
-    testbed.say(f"the script: {script}")
+    script = Stopwatch(testbed.say)
+    _by_hand(project, repo, testbed.directory, script)
+    ours = Stopwatch(testbed.say)
     user = User(testbed.directory / "user", ROLES)
     with closing(Timeline(user, testbed.directory / "timeline")) as timeline:
-        ours, began = _with_convoy(project, repo, user, timeline)
+        began = _with_convoy(project, repo, user, timeline, ours)
     runs = [run for run in timeline.runs() if run.start >= began]
     for run in runs:
         testbed.say(
@@ -81,9 +87,8 @@ def _kind_of(run: Run) -> str:
     return f"{command} (warm)" if folder == CHECKOUT_PATH else f"{command} (from scratch)"
 
 
-def _by_hand(project: Project, repo: Path, directory: Path) -> Stopwatch:
+def _by_hand(project: Project, repo: Path, directory: Path, watch: Stopwatch) -> None:
     """Do the day with a script. Its first clone fills the user's caches, as `convoy init` fills ours."""
-    watch = Stopwatch()
     warm = directory / "warm"
     _test_fresh_clone(project, repo, warm)
     test = f"({project.check})"
@@ -94,7 +99,6 @@ def _by_hand(project: Project, repo: Path, directory: Path) -> Stopwatch:
             _shell(warm, f"echo {note} >> {NOTES} && {test}")
     with watch.timing("fresh clone"):
         _test_fresh_clone(project, repo, directory / "fresh")
-    return watch
 
 
 def _test_fresh_clone(project: Project, repo: Path, clone: Path) -> None:
@@ -110,9 +114,8 @@ def _shell(folder: Path, script: str) -> None:
         raise Wrong(f"`{script}` has failed in {folder.name}: {(done.stdout + done.stderr)[-2_000:]}")
 
 
-def _with_convoy(project: Project, repo: Path, user: User, timeline: Timeline) -> tuple[Stopwatch, float]:
-    """Do the day on a standing fleet. Also return the start of the first job, on the monotonic clock."""
-    watch = Stopwatch()
+def _with_convoy(project: Project, repo: Path, user: User, timeline: Timeline, watch: Stopwatch) -> float:
+    """Do the day on a standing fleet. Return the start of the first job, on the monotonic clock."""
     git(repo, "config", "user.name", "Ann")
     git(repo, "config", "user.email", "ann@example.org")
     with watch.timing("init"):
@@ -132,7 +135,7 @@ def _with_convoy(project: Project, repo: Path, user: User, timeline: Timeline) -
     changed = set(git(repo, "diff", "--name-only", base, "HEAD").split())
     if len(changed) != 3 or not changed > {NOTES, MENDED} or (repo / NOTES).read_text() != "One\nTwo\n":
         raise Wrong(f"main does not have exactly the four goals: {', '.join(sorted(changed))}")
-    return watch, began
+    return began
 
 
 def _set_up(repo: Path, user: User, timeline: Timeline) -> None:

@@ -88,7 +88,8 @@ class WorkspaceReport:
                 origins[task.task_id] = origins[subject] = origin
                 if (before := goals.get(origin)) is not None:
                     # A failed follow-up does not undo the work that was done before.
-                    latest = before if before.state.is_done and not spec.until else goal
+                    is_kept = before.state.is_done and not (spec.until or task.carried)
+                    latest = before if is_kept else goal
                     authors = (*before.authors, *goal.authors)
                     goal = replace(before, state=latest.state, reason=latest.reason, authors=authors)
                 goals[origin] = goal

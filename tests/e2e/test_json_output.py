@@ -102,6 +102,7 @@ def results(session):
         ask("task show", failed["task_id"], *options)
     for command in ("status", "output", "diff", "open", "publish", "apply", "undo", "jobs", "retry"):
         ask(command)
+    ask("update")
     ask("task rescue", ask("tasks", "--state", "failed")[0]["task_id"])
     plan = json.dumps({"tasks": [{"id": "only", "goal": "A step"}]})
     ask("plan", "--agent", "author", goal(f"echo '{plan}' > ~/convoy-plan.json")["goal"])

@@ -265,6 +265,43 @@ def test_unfinished_work_is_a_draft_that_closes_only_what_has_landed(world, proj
     assert "was closed" in later["start"] and later["commits"] == 1 and len(project.pulls()) == 2
 
 
+@pytest.mark.extended
+def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, project):
+    def push_to_main(old, new):
+        text = (project.clone / "list.txt").read_text().replace(f"{old}\n", f"{new}\n")
+        commit(project.clone, {"list.txt": text.encode()}, f"Write {new}")
+        git(project.clone, "push", "--quiet", world.ann.git_url(project.name), "main")
+
+    # The agent of line 2 keeps the other side of a conflict, and marks that line again.
+    mark = "sed -i -e '/^<<<<<<</,/^=======/d' -e '/^>>>>>>>/d' list.txt; sed -i '2s/$/!/' list.txt"
+    job = project.succeed("--check", CHECK, f"RUN {mark}", "RUN echo other > other.txt")
+    branch, pushed = job["branch"], project.pull(job)["head"]["sha"]
+    push_to_main("line 2", "second")
+    commit(project.clone, {"private.txt": b"not pushed\n"})
+    updated = project.convoy("update", "-o", "json").good().json()
+    assert [state.task.goal for state in project.tasks(updated["job_id"])] == [f"RUN {mark}"]
+    assert project.file("list.txt", branch).splitlines()[:3] == ["line 1", "second!", "line 3"]
+    assert "private.txt" not in git(project.clone, "ls-tree", "--name-only", branch)
+
+    git(project.clone, "reset", "--quiet", "--hard", "HEAD~")
+    watch = project.start("pr", "fix", "--watch", "--interval", "1")
+    try:
+        push_to_main("second", "2nd")
+        until(
+            lambda: "2nd!" in project.file("list.txt", branch), lambda: watch.output() + watch.errors(), 300
+        )
+        pull = project.pull(job)
+        assert git(project.clone, "rev-list", f"{pull['head']['sha']}..{pushed}") == ""
+        assert pull["body"].count("- [x] ") == 2
+        project.merge(pull)
+        ended = watch.end()
+    finally:
+        watch.kill()
+    assert ended.returncode == 0, ended.stdout
+    assert project.file("other.txt", "main") == "other\n"
+    assert len(project.pulls()) == 1
+
+
 def test_jobs_that_end_together_share_one_pull_request(project):
     options = ("run", "--agent", "script", "--pr", "-o", "json")
     running = [project.start(*options, f"RUN echo {name} > {name}.txt") for name in ("a", "b")]

@@ -1078,7 +1078,7 @@ class Erasure(Shape):
 
 OUTPUTS = (
     (("run", "watch"), "a line for each update", WatchedJob),
-    (("retry", "tell", "answer", "plan", "pr fix"), "while it follows a job", WatchedJob),
+    (("retry", "update", "tell", "answer", "plan", "pr fix"), "while it follows a job", WatchedJob),
     (("cancel",), "for a running job, unless `--no-wait` is given", WatchedJob),
     (("submit",), "", SubmittedJob),
     (("run",), "with `--detach`", SubmittedJob),

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, reply_marker
 from codeconvoy.orchestrator.actions.tell import plan_follow_up
+from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
@@ -205,6 +206,12 @@ async def plan_fix(
             sent.append(SentFeedback(key=item.key, task_id=task_id))
     spec, wanted = plan_follow_up(await fleet.jobs().jobs(), texts, by, usd), work.link.settings
     return replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
+
+
+async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec:
+    """Return the update that merges the base into a pull request."""
+    spec = plan_update(work.view, work.jobs[::-1], await fleet.jobs().jobs())
+    return replace(spec, budget=replace(spec.budget, usd=usd))
 
 
 def _as_message(text: str) -> str:

@@ -108,6 +108,18 @@ class PullJson(PostJson, kw_only=True):
     merged_at: str | None = None
     draft: bool = False
     node_id: str = ""
+    mergeable: bool | None = None
+    """None while GitHub computes it. On Gitea it is also false during that time, and for a draft."""
+    mergeable_state: str = ""
+    """Only on GitHub: `behind` if the base branch requires its newest commits."""
+    base: _Branch | None = None
+    merge_base: str = ""
+    """Only on Gitea."""
+
+    @property
+    def _needs_update(self) -> bool:
+        has_base = self.base is not None and self.base.sha == self.merge_base
+        return (self.mergeable is False and not has_base) or self.mergeable_state == "behind"
 
     def convert(self) -> PullRequest:
         ended = PullRequestState.MERGED if self.merged_at else PullRequestState.CLOSED
@@ -121,6 +133,7 @@ class PullJson(PostJson, kw_only=True):
             author=self.author,
             commit=self.head.sha,
             node_id=self.node_id,
+            needs_update=self._needs_update,
         )
 
     def is_from(self, head: RepositoryName) -> bool:

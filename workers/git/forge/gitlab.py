@@ -88,6 +88,7 @@ class _MergeRequest(_Post):
     source_project_id: int | None = None
     head_pipeline: PipelineJson | msgspec.UnsetType | None = msgspec.UNSET
     """Left out if the token may not read pipelines."""
+    has_conflicts: bool = False
 
     def convert(self) -> PullRequest:
         return PullRequest(
@@ -99,6 +100,7 @@ class _MergeRequest(_Post):
             is_draft=self.draft,
             author=self.login,
             commit=self.sha or "",
+            needs_update=self.has_conflicts,
         )
 
 

@@ -40,6 +40,8 @@ class PullRequest:
     """The tip of its branch."""
     node_id: str = ""
     """The id in GitHub's GraphQL API."""
+    needs_update: bool = False
+    """The forge reports that it can't be merged without the new commits of its base."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.actions.pull_requests.fixes import (
     PullRequestWork,
     find_workspace,
     plan_fix,
+    plan_merge,
     read_work,
 )
 from codeconvoy.orchestrator.fleet.client_records import user_name
@@ -40,6 +41,7 @@ from codeconvoy.orchestrator.ui.cli.pr_options import AllowCiOption, TrustOption
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal
@@ -86,7 +88,8 @@ def fix(
     """Have agents fix the review comments and failed CI results of a pull request.
 
     A comment on a line goes to the agent that wrote the line, in its own conversation. The fix passes the
-    job's reviews and check, is pushed, and the comment gets a reply. Nothing is ever merged.
+    job's reviews and check, is pushed, and the comment gets a reply. With --watch, the base is merged
+    into the pull request whenever the two conflict. The pull request itself is never merged.
 
     The exit code is 0 if nothing is left to fix or the pull request has ended, else 1.
 
@@ -142,6 +145,10 @@ class _Fixer:
     """The feedback that the last poll has left out."""
     _unsent: dict[str, str] = field(default_factory=dict)
     """The replies that the forge has refused, by the key of their feedback. Each poll tries them again."""
+    _outdated: str = ""
+    """The tip of the pull request, if the last poll has found that it needs its base."""
+    _updated: set[str] = field(default_factory=set)
+    """The tips that were updated. The forge may take a while to show the push."""
     _noted: set[str] = field(default_factory=set)
     _cache: dict[str, Any] = field(default_factory=dict)
 
@@ -154,6 +161,7 @@ class _Fixer:
             pause = interval
             try:
                 self.fix_all()
+                self._keep_mergeable()
                 reached = time.monotonic()
             except Unavailable as error:
                 if error.service != SERVICE or time.monotonic() - reached > OUTAGE_SECONDS:
@@ -181,6 +189,23 @@ class _Fixer:
                     pull = self._ask(lambda forge: forge.pull_request(self.work.link.number))
                     self.state = pull.state
                     items = items if pull.state is PullRequestState.OPEN else []
+
+    def _keep_mergeable(self) -> None:
+        """Merge the base into a pull request that needs it. That counts as a round."""
+        is_open = self.state is PullRequestState.OPEN
+        if self.stopped or not is_open or not self._outdated or self._outdated in self._updated:
+            return
+        self._updated.add(self._outdated)
+        with stored_fleet(writes=True):
+            self._settle()
+            base = self.work.link.settings.base
+            if (usd := self._money_for_round(f"the merge of {base}")) is None:
+                return
+            spec = with_fleet(lambda fleet: plan_merge(fleet, self.work, usd))
+            print_note(f"The pull request needs the new commits of {base}")
+            for job in self._run(spec):
+                if job.status is not JobStatus.SUCCEEDED:
+                    self.stopped = f"the merge of {base} ended {job.status}: {job.reason}"
 
     def report(self) -> None:
         """Print the outcome, and exit with 1 if feedback is left or a fix has failed."""
@@ -219,6 +244,7 @@ class _Fixer:
     async def _read(self, forge: Forge) -> tuple[PullRequest, list[Feedback]]:
         pull = await forge.pull_request(self.work.link.number)
         self.state = pull.state
+        self._outdated = pull.commit if pull.needs_update else ""
         if pull.state is not PullRequestState.OPEN:
             return pull, []
         feedback = await read_feedback(forge, pull, self.trusted)
@@ -288,12 +314,9 @@ class _Fixer:
         return not self.stopped
 
     def _run_round(self, items: Sequence[Feedback]) -> None:
-        left = self.usd - self.spent
-        if self.rounds >= self.max_rounds or (self.usd and left <= 0):
-            limit = "--rounds" if self.rounds >= self.max_rounds else "--budget"
-            self.stopped = f"{limit} is used up. Left: {'; '.join(item.title for item in items)}"
+        if (usd := self._money_for_round("; ".join(item.title for item in items))) is None:
             return
-        by, usd = user_name(), left if self.usd else 0.0
+        by = user_name()
         spec = with_fleet(lambda fleet: plan_fix(fleet, reader_of(fleet), self.work, items, by, usd))
         assert spec.pull_request is not None, "a fix is for a pull request"
         link = self.work.link
@@ -302,23 +325,32 @@ class _Fixer:
         for item in items:
             if item.key in receivers:
                 print_note(f"The {item.title} goes to the agent of task {receivers[item.key][:SHORT_ID]}")
+        for job in self._run(spec):
+            self.has_failed |= job.status is not JobStatus.SUCCEEDED
+            if not job.units:
+                self.stopped = f"no agent could start: {job.reason}"
+
+    def _money_for_round(self, work: str) -> float | None:
+        """Return the budget of one more job, of which 0 is no limit. Stop if a limit is used up."""
+        left = self.usd - self.spent
+        if self.rounds >= self.max_rounds or (self.usd and left <= 0):
+            limit = "--rounds" if self.rounds >= self.max_rounds else "--budget"
+            self.stopped = f"{limit} is used up. Left: {work}"
+            return None
+        return left if self.usd else 0.0
+
+    def _run(self, spec: JobSpec) -> list[JobState]:
+        """Run one round's job, and return it if it has entered the workspace."""
+        assert spec.pull_request is not None, "the job is for a pull request"
         self.rounds += 1
         known = {job.job_id for job in self.work.jobs}
-        _to_its_end(
-            partial(
-                run_spec,
-                replace(spec, pull_request=self._allowing(spec.pull_request)),
-                self.output,
-                is_verbose=self.is_verbose,
-            )
-        )
+        allowed = replace(spec, pull_request=self._allowing(spec.pull_request))
+        _to_its_end(partial(run_spec, allowed, self.output, is_verbose=self.is_verbose))
         self._reload()
-        for job in self.work.jobs:
-            if job.job_id not in known and job.spec and job.spec.retry.follow_up == spec.retry.follow_up:
-                self.spent += job.ledger.total.usd
-                self.has_failed |= job.status is not JobStatus.SUCCEEDED
-                if not job.units:
-                    self.stopped = f"no agent could start: {job.reason}"
+        new = (job for job in self.work.jobs if job.job_id not in known)
+        own = [job for job in new if job.spec and job.spec.retry.follow_up == spec.retry.follow_up]
+        self.spent += sum(job.ledger.total.usd for job in own)
+        return own
 
     def _allowing(self, wanted: PullRequestSpec) -> PullRequestSpec:
         return replace(wanted, allow_ci_changes=self.allow_ci_changes)

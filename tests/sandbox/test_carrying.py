@@ -5,48 +5,25 @@ import pytest
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
 from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.lookup import find_task
-from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job_facts import JobStatus
+from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
 extended = pytest.mark.extended
-CHECK = 'for file in *.call; do [ ! -e "$file" ] || cmp "$file" api || exit 1; done'
-"""Each caller has to use the present name of the function."""
-
-
-class Coder:
-    """The goal `call X` writes a caller, `sign X` adds X to the only line of `list`, and `write X` a file."""
-
-    def __init__(self):
-        self.meanwhile = None
-        self.gives_up = False
-
-    def __call__(self, task, files):
-        if self.gives_up and task.carried:
-            raise AgentError("it is too hard")
-        if self.meanwhile is not None:
-            self.meanwhile, meanwhile = None, self.meanwhile
-            meanwhile()
-        verb, name = (task.messages[-1].text if task.messages else task.goal).split()
-        if verb == "call":
-            return {f"{name}.call": files["api"]}
-        if verb == "sign":
-            return {"list": f"{files['list'].strip()} {name}\n"}
-        return {name: f"{name}\n"}
 
 
 @pytest.fixture
 def repo(tmp_path):
-    path = repository(tmp_path / "shop", {"api": b"total\n", "list": b"names:\n"})
+    path = repository(tmp_path / "shop", FILES)
     commit(path, {"mine": b"first\n"}, "My own work")
     return path
 
 
 @pytest.fixture
 def coder():
-    return Coder()
+    return ShopAgent()
 
 
 @pytest.fixture

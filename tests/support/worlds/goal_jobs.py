@@ -10,6 +10,7 @@ from typing import Any
 from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.events import Entry
@@ -25,8 +26,8 @@ from tests.support.worlds.memory_fleet import CODEC, MemoryFleet
 
 ROLE = "coder"
 Files = dict[str, str]
-Script = Callable[[Task, Files], Mapping[str, str]]
-"""Takes a task and the files of the newest snapshot, and returns the files that it writes."""
+Script = Callable[[Task, str, Files], Mapping[str, str]]
+"""Takes a task, its present request and the newest files. Returns the files that it writes."""
 
 
 @dataclass
@@ -43,13 +44,13 @@ class _Coder:
         tree = await Snapshots(self.handlers.files).read(task.workspace, number)
         files = {path: tree.contents.read(entry.blob).decode() for path, entry in tree.files.items()}
         self.rounds.append(task)
+        title = await self._request(task)
         edits = []
-        for path, text in self.script(task, files).items():
+        for path, text in self.script(task, title, files).items():
             versions, base = await workspaces.versions(task.workspace, path), tree.files.get(path)
             offset = next((one.offset for one in reversed(versions) if one.entry == base), IN_GIT)
             result = Entry(blob=blob_id(text.encode()))
             edits.append(Edit(path=path, base=base, result=result, found_at=offset, content=text.encode()))
-        title = task.messages[-1].text if task.messages else task.goal
         return Proposed(
             snapshot=number,
             began=number,
@@ -60,6 +61,14 @@ class _Coder:
             summary=title,
             message=title,
         )
+
+    async def _request(self, task: Task) -> str:
+        """Return the last message or the goal. A real agent gets the change to adapt as its draft."""
+        carried = task.carried
+        if carried and carried.change and task.last_message == carried.delivered:
+            changes = await self.handlers.workspaces.changes(carried.workspace)
+            return changes[carried.change - 1].summary
+        return task.messages[-1].text if task.messages else task.goal
 
     async def close(self) -> None:
         pass
@@ -114,8 +123,6 @@ class GoalJobs:
 
     def update(self, job: JobState) -> JobState | None:
         """Return the job that has updated a result; None if it was up to date."""
-        from codeconvoy.orchestrator.actions.update import update  # the other methods work on older commits
-
         successor = self.wait(update(self.fleet, job)).successor
         return None if successor is None else self.finish(successor)
 

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-import pygit2
 from msgspec.structs import replace
 from redis.exceptions import RedisError
 
@@ -87,7 +86,7 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
 
 
 def _is_up_to_date(view: WorkspaceView, cache: Path) -> bool:
-    """Return whether a whole result is on its branch, has the tip of its ref, and has passed with it."""
+    """Return whether a whole result is on its branch, and was applied or has passed with the ref's tip."""
     published = view.published
     if published is None or published.change < view.changes or published.pull_request is not None:
         return False  # only the git worker reads the base of a pull request
@@ -95,17 +94,12 @@ def _is_up_to_date(view: WorkspaceView, cache: Path) -> bool:
     tip = branch_tip(source, view.base.branch) or published.commit
     if tip != published.commit or tip not in source.repo:
         return False
-    if contains(source.repo, source.commit, tip):  # it was applied
+    comparison = compare_result(source.repo, view.name, view.base.commit, tip, source.commit)
+    if not comparison.pending:
         return True
     has_passed = view.base.gate is None or view.gate.is_green_at(view.changes)
-    return has_passed and _builds_on(source.repo, view, tip, source.commit)
-
-
-def _builds_on(repo: pygit2.Repository, view: WorkspaceView, tip: str, ref: str) -> bool:
-    """Return whether a result has the tip of its ref, and no commit that a reset has taken off the ref."""
-    if not contains(repo, tip, ref):
-        return False
-    return not compare_result(repo, view.name, view.base.commit, tip, ref).foreign
+    # After a reset, the result contains the ref's tip, and also the commits that the ref has dropped.
+    return has_passed and contains(source.repo, tip, source.commit) and not comparison.foreign
 
 
 async def read_earlier_authors(fleet: Fleet, job_id: str) -> set[str]:

@@ -182,7 +182,11 @@ async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -
     workspaces, name = fleet.workspaces(), job.spec.workspace if job.spec else ""
     if not name or await workspaces.view(name) is None:
         return JobChanges([job])
-    family = [member for member in related_jobs(job, jobs) if member.spec and member.spec.workspace == name]
+    related = related_jobs(job, jobs)
+    if job.spec is not None and job.spec.retry.is_update:  # it stands for the whole result
+        earlier = (other for other in reversed(jobs) if other.submitted_at < job.submitted_at)
+        related = [*earlier, *(member for member in related if member.submitted_at >= job.submitted_at)]
+    family = [member for member in related if member.spec and member.spec.workspace == name]
     await workspaces.snapshot(name, (), after=max(member.change for member in family))
     return JobChanges(family, await workspaces.view(name), await workspaces.changes(name))
 

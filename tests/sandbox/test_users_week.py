@@ -1,4 +1,4 @@
-"""A user's week in random order, judged by plain git: jobs, their own commits, and all ways to join the two."""
+"""A user's week in random order, judged by plain git: jobs, commits, and all ways to join the two."""
 
 import random
 import subprocess
@@ -230,7 +230,7 @@ class Week:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(3), 0))
+@pytest.mark.parametrize("seed", sampled(seeds(14), 0))
 def test_a_week(tmp_path, seed):
     agent = ShopAgent()
     with goal_jobs(repository(tmp_path / "shop", FILES), agent, CHECK) as jobs:

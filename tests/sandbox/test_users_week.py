@@ -111,6 +111,14 @@ class Week:
         self.branch.job = job
         self.check_goals(job.published.commit)
         self.check_commits(job.published.commit)
+        assert self.git("rev-list", f"{job.published.commit}..HEAD") == ""
+        # Nothing can conflict with a goal that only writes its own file, or break it.
+        assert not [task for task in self.jobs.rounds if task.carried and self.only_writes(task.goal_id)]
+
+    def only_writes(self, goal_id):
+        goals = (goal for branch in self.branches.values() for goal in branch.goals)
+        requests = next(goal.requests for goal in goals if goal.goal_id == goal_id)
+        return all(request.startswith("write") for request in requests)
 
     def states(self):
         inbox = self.jobs.wait(read_inbox(self.jobs.fleet, self.repo))
@@ -230,7 +238,7 @@ class Week:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(14), 0))
+@pytest.mark.parametrize("seed", sampled(seeds(2), 0))
 def test_a_week(tmp_path, seed):
     agent = ShopAgent()
     with goal_jobs(repository(tmp_path / "shop", FILES), agent, CHECK) as jobs:

@@ -43,7 +43,7 @@ def update_result(
         continuation, _ = outcome
         latest = continuation.job
         if continuation.successor is not None:
-            run_spec(continuation.successor, output, is_verbose=is_verbose)
+            run_spec(continuation.successor, output, is_verbose=is_verbose, offers_review=True)
         elif output is Output.JSON:
             watch_job(latest.job_id, output, is_verbose=is_verbose)
         else:

@@ -1,0 +1,31 @@
+"""What an author reads if its finished work no longer fits the user's branch."""
+
+from types import SimpleNamespace
+
+import pygit2
+import pytest
+
+from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.reasons import BranchMoved, FailsAtGate, as_feedback
+from codeconvoy.workers.coding.wording.messages import again_message
+from codeconvoy.workers.git.new_commits import describe_new_commits
+from tests.support.samples.git_repos import commit, git, repository
+
+REASONS = {
+    "conflict": "it conflicts in cart.py",
+    "failed_check": FailsAtGate("test_total fails", None, "NameError: name 'total' is not defined"),
+}
+
+
+@pytest.mark.parametrize("name", REASONS)
+def test_the_commits_that_touch_its_files_come_first(tmp_path, message, name):
+    repo = repository(tmp_path / "shop", {"cart.py": b"total = 1\n"})
+    base = git(repo, "rev-parse", "HEAD")
+    renamed = commit(
+        repo, {"cart.py": b"amount = 1\n"}, "Rename total to amount\n\nInvoices have totals, too."
+    )
+    tip = commit(repo, {"README": b"Shop\n"}, "Add a README")
+    commits = describe_new_commits(pygit2.Repository(str(repo)), "main", tip, [base], {"cart.py"})
+    task = SimpleNamespace(feedback=(as_feedback(BranchMoved(commits, REASONS[name])),), terms=Terms())
+    text = again_message(task).replace(renamed[:12], "1" * 12).replace(tip[:12], "2" * 12)
+    message(f"carried/{name}", text)

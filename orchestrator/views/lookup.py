@@ -174,7 +174,20 @@ def latest_task(jobs: Sequence[JobState], task_id: str) -> tuple[JobState, TaskS
         if not job.ended:
             reason = f"job {job.job_id} continues task {task_id}, and is still starting"
             raise BadInput("TASK", reason, f"Try again when its agent runs: convoy watch {job.job_id}")
+    for job in jobs:
+        if not job.ended and _is_about_to_carry(job, latest[1]):
+            reason = f"job {job.job_id} is carrying task {task_id} onto your branch"
+            raise BadInput("TASK", reason, f"Try again when that is done: convoy watch {job.job_id}")
     return latest
+
+
+def _is_about_to_carry(job: JobState, state: TaskState) -> bool:
+    """Return whether an idle agent would be resumed on files that still lack its work."""
+    if state.status.is_open:
+        return False
+    wave = (job.tasks[task_id] for task_id in job.following.wave)
+    goals = {other.task.goal_id for other in wave if other.status.is_open}
+    return state.task.goal_id in {*goals, *(change.goal_key for change in job.following.pending)}
 
 
 def continuing_jobs(jobs: Sequence[JobState], states: Sequence[TaskState]) -> list[JobState]:

@@ -145,6 +145,10 @@ def on_imported(step: Step, state: TaskState, result: Imported) -> None:
 def _on_imported_again(step: Step, result: Imported) -> None:
     before = step.job.imported
     assert before is not None, "the repository has been read"
+    if result.choice is not None and step.open_tasks:
+        # A message or a new goal has started work in the old workspace. The job moves when that has ended.
+        step.change(following=step.job.following.updated(seen_changes=-1))
+        return
     _enter_chosen(step, result)
     _note_work_to_follow(step, result)
     imported = msgspec.structs.replace(before, commit=result.commit, has_gate=result.has_gate)

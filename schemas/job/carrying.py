@@ -30,7 +30,7 @@ def start_wave(step: Step) -> None:
     following = step.job.following
     pending = [change for change in following.pending if not _has_failed(step, change)]
     wave = list(_first_wave(pending))
-    task_ids = tuple(_start(step, change) for change in wave)
+    task_ids = tuple(_start(step, change) for change in wave) or following.wave
     step.change(following=following.updated(pending=tuple(pending[len(wave) :]), wave=task_ids))
 
 

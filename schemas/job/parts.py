@@ -103,7 +103,7 @@ class Following(Part, frozen=True, kw_only=True):
     unlisted: int = 0
     """The number of further changes, which the import had no room for."""
     wave: tuple[str, ...] = ()
-    """The ids of the latest tasks that carry changes, in order."""
+    """The ids of the latest tasks that carry changes, in order; empty if the job has carried none."""
     needs_check: bool = False
     """The kept changes are still to be checked with the ref's new commits."""
     delays_start: bool = False
@@ -111,7 +111,7 @@ class Following(Part, frozen=True, kw_only=True):
     imports: int = 0
     """The number of times that the ref was read again."""
     seen_changes: int = 0
-    """The number of the job's changes when that was last done."""
+    """The number of the job's changes when that was last done; -1: it has to be repeated."""
 
 
 class InboxState(Part, frozen=True, kw_only=True):

@@ -1,0 +1,80 @@
+"""A job follows its ref: the order of carried changes, and what happens if something comes in between."""
+
+import pytest
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.job.carrying import lacking_goals
+from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, JobSubmitted, Submission
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Imported, Worked, WorkspaceChoice
+from codeconvoy.schemas.tasks import CarryWork, EditWork, ImportWork
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
+
+
+def change(goal, number, *paths):
+    author = TaskSpec(role="coder", goal=goal)
+    return CarriedChange(
+        workspace="old", change=number, paths=paths, job_id="earlier", author=author, continues=(goal,)
+    )
+
+
+def answer_import(world, *carried, workspace=""):
+    choice = WorkspaceChoice(workspace=workspace, ref="main", change=0) if workspace else None
+    world.answer(
+        world.one(ImportWork)[0], result=Imported(commit="c", files=(), carried=carried, choice=choice)
+    )
+
+
+def waiting(world):
+    return {task.goal: task for task in world.waiting()}
+
+
+@pytest.fixture
+def world():
+    world = JobWorld()
+    job = spec(files=(), tasks=(TaskSpec(role="coder", goal="own"),), pipeline=EDITS_ONLY)
+    world.say(JobSubmitted(spec=job, follows_ref=True))
+    return world
+
+
+def test_a_change_that_fails_the_check_waits_for_earlier_ones_before_its_author_is_paid(world):
+    answer_import(world, change("define", 1, "a"), change("call", 2, "b"))
+    world.answer(waiting(world)["define"], AnswerKind.VOID, reason="it conflicts in a")
+    world.answer(waiting(world)["call"], AnswerKind.SENT_BACK, check_output="undefined")
+    assert waiting(world)["define"].role == "coder"
+    assert [task.round for task in world.queue if task.goal == "call"] == [1]
+    world.answer(waiting(world)["define"], result=Worked(), changed=["a"])
+    assert isinstance(waiting(world)["call"].work, CarryWork)
+    world.answer(waiting(world)["call"], AnswerKind.SENT_BACK, check_output="undefined")
+    assert waiting(world)["call"].role == "coder"
+
+
+def test_the_later_changes_of_a_failed_goal_are_left_out_and_the_goal_is_named(world):
+    answer_import(world, change("first", 1, "a"), change("first", 2, "b"))
+    for _ in ("git", "its author"):
+        world.answer(waiting(world)["first"], AnswerKind.VOID, reason="it conflicts in a")
+    assert waiting(world).keys() == {"own"}
+    assert [lacking.change for lacking in lacking_goals(world.state)] == [1]
+    world.answer(waiting(world)["own"], result=Worked())
+    world.ends(JobStatus.PARTIAL, "not carried onto HEAD: first")
+
+
+def test_a_cancelled_job_names_the_goals_that_it_has_not_begun_to_carry(world):
+    answer_import(world, change("first", 1, "a"), change("second", 2, "a"))
+    world.cancel()
+    world.answer_voids()
+    world.ends(JobStatus.CANCELLED, "first “first”, second “second”")
+
+
+def test_a_job_leaves_its_workspace_only_when_nothing_works_there(world):
+    answer_import(world)
+    world.answer(world.one(EditWork)[0], result=Worked(), changed=["a"])
+    world.say(
+        CommandSubmitted(submission=Submission(key=b"k"), action=GoalAdded(text="late", by="ann"), digest="d")
+    )
+    answer_import(world, change("own", 1, "a"), workspace="next")
+    assert world.state.spec.workspace == "w"
+    world.answer(waiting(world)["late"], result=Worked())
+    answer_import(world, change("own", 1, "a"), workspace="next")
+    assert waiting(world)["own"].workspace == "next"

@@ -206,3 +206,13 @@ class UnreadableFinder(ConvoyError):
     def __init__(self, reason: str, remedy: str = "Try the command with `convoy shell`") -> None:
         super().__init__(f"{reason}. {remedy}")
         self.reason, self.remedy = reason, remedy
+
+
+class DownloadFailed(AgentError):
+    """Deprecated, and no longer raised: no wording tells a failed download from another failure."""
+
+    def __init__(self, failure: str, cause: str) -> None:
+        self.failure = failure
+        self.cause = cause
+        self.remedy = "Check the connection and the mirror settings, then try again"
+        super().__init__(f"{failure}\n{self.remedy}")

@@ -49,8 +49,9 @@ PYTHON = Project(
         "    def test_rate(self):\n        self.assertEqual(shop.RATE, 19)\n",
     },
     # The tests' own pip and setuptools do the work: to install them first would triple the time.
+    # After a look for its own update, pip's failure might be an outage, for which the gate waits.
     prepare="python -m venv --without-pip .venv"
-    " && python -m pip install --no-build-isolation --prefix .venv -e .",
+    " && python -m pip install --disable-pip-version-check --no-build-isolation --prefix .venv -e .",
     check=".venv/bin/python -I -m unittest discover -s tests",
     sound=[
         "echo 'PRICE = @' > shop/price@.py; echo 'from shop import price@' >> shop/__init__.py",

@@ -141,12 +141,12 @@ def _plan(
 ) -> tuple[ApplyPlan, tuple[str, ...]]:
     """Return the plan, and sentences about what people have done to the result branch."""
     commit, notes = result_commit(changes, source)
+    is_own_ref = changes.workspace is not None and ref_tip(source, changes.workspace.base.ref) == head
     try:
-        is_related = repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is not None
-        # The job's own branch is unrelated, too, after its first commit was amended.
-        if not is_related and not (changes.workspace and ref_tip(source, changes.workspace.base.ref) == head):
+        # The job's own branch has no common history either, after its first commit was amended.
+        if not is_own_ref and repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
             raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
-        return plan_apply(changes, repo, head, commit), notes
+        return replace(plan_apply(changes, repo, head, commit), can_update=is_own_ref), notes
     except pygit2.NotFoundError as error:
         reason = "it lacks a part of its history, as a partial clone does"
         raise BadInput(
@@ -197,7 +197,7 @@ class PendingApply:
         if plan.must_pick:
             return self._pick(plan.own, what, options)
         merge = self.target.work_out(plan.commit, plan.base)
-        verdict = self._approve(merge, what, options)
+        verdict = self._approve(merge, what, options, can_update=plan.can_update)
         outcome, conflicts = self._commit(merge, must_match=self._is_checked(options))
         joined = {job.job_id: job_title(job, short_goal) for job in self.changes.joined}
         others = (f"job {job_id[:SHORT_ID]} (“{title}”)" for job_id, title in joined.items())
@@ -260,22 +260,31 @@ class PendingApply:
             remedy = f"Pick them with git: {' '.join(str(picked.id)[:12] for picked in commits)}"
             raise BadInput("job", "its commits conflict without those of other jobs", remedy)
         merge = self.target.work_out(commit, base)
-        try:
-            verdict = self._approve(merge, what, options)
-        except MergeRefused as refused:  # an update fits the whole result to the branch, not a part of it
-            raise BadInput("job", refused.reason, f"Nothing was changed. {refused.bypass}") from refused
+        verdict = self._approve(merge, what, options, can_update=False)  # an update covers the whole result
         conflicts = self.target.squash(
             merge, _squash_message(self._title, commits), must_match=self._is_checked(options)
         )
         return self._finish(ApplyOutcome.SQUASHED, what, len(commits), conflicts, *verdict)
 
-    def _approve(self, merge: Merge, what: str, options: ApplyOptions) -> Sequence[str]:
-        """Raise `MergeRefused` unless the merge may be made. Return sentences on a check that has run."""
+    def _approve(self, merge: Merge, what: str, options: ApplyOptions, *, can_update: bool) -> Sequence[str]:
+        """Raise `BadInput` unless the merge may be made. Return sentences on a check that has run."""
+        try:
+            return self._judge(merge, what, options)
+        except MergeRefused as refused:
+            if can_update:
+                raise
+            raise BadInput(
+                refused.field, refused.reason, f"Nothing was changed. {refused.bypass}"
+            ) from refused
+
+    def _judge(self, merge: Merge, what: str, options: ApplyOptions) -> Sequence[str]:
         if merge.tree is None:
             if options.leaves_conflicts:
                 return ()
             reason = f"{what} conflicts with {self.branch} in {first_names(merge.conflicts, NAMED)}"
-            raise MergeRefused(self._short, reason, "To resolve it yourself: convoy apply --no-check")
+            raise MergeRefused(
+                self.changes.latest.job_id, reason, "To resolve it yourself: convoy apply --no-check"
+            )
         if options.check is None:
             return ()
         verdict = options.check.judge(self.changes, self.target, merge.tree, what)

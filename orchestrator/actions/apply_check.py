@@ -37,7 +37,10 @@ class MergeRefused(BadInput):
 
     def __init__(self, job_id: str, reason: str, bypass: str) -> None:
         update = f"convoy update {job_id[:SHORT_ID]}"
-        super().__init__("job", reason, f"Nothing was changed. Run `{update}`, and apply it again. {bypass}")
+        super().__init__(
+            "result", reason, f"Nothing was changed. Run `{update}`, and apply it again. {bypass}"
+        )
+        self.job_id = job_id
         self.bypass = bypass
         """A sentence on how to merge it nevertheless."""
 

@@ -43,6 +43,8 @@ class ApplyPlan:
     """The ids of the jobs whose work, or whose undoing, comes along."""
     extras: tuple[str, ...] = ()
     """A phrase for each part of the result that comes along, and that the job's diff does not show."""
+    can_update: bool = False
+    """The result follows this branch, so `convoy update` can repair a conflict or a failing check."""
 
 
 @dataclass(frozen=True, slots=True)

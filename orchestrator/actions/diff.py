@@ -79,8 +79,8 @@ async def read_result_diff(
         left_out = describe_commits(plan.left_out)
         notes.append(f"{branch} lacks {left_out} on which the job builds. `convoy apply` asks about that")
     if plan.conflicts and not (plan.is_applied or plan.undoes):
-        command = f"convoy update {changes.latest.job_id[:SHORT_ID]}"
-        notes.append(f"The result conflicts with {branch} in {first_names(plan.conflicts, NAMED)}: {command}")
+        advice = f": convoy update {changes.latest.job_id[:SHORT_ID]}" if plan.can_update else ""
+        notes.append(f"The result conflicts with {branch} in {first_names(plan.conflicts, NAMED)}{advice}")
     if plan.undoes:
         notes.append(f"{branch} still has work that was undone, and `convoy apply` takes it out")
     return replace(diff, notes=(*diff.notes, *notes), extras=plan.extras, other_jobs=plan.other_jobs)

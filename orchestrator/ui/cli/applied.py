@@ -1,13 +1,15 @@
 """Shows how `convoy apply` or `convoy undo` checks and changes the user's branch."""
 
 from functools import partial
+from typing import NoReturn
 
 import typer
 
 from codeconvoy.orchestrator.actions.apply import Applied, ApplyOptions, ApplyOutcome
-from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, check_here
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli import report
 from codeconvoy.orchestrator.ui.cli.command_text import printed_log
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
 
@@ -16,6 +18,16 @@ def terminal_options(*, can_ask: bool) -> ApplyOptions:
     """Return the options with which the check prints its output. Only a script gets conflict markers."""
     check = ApplyCheck(partial(check_here, load_settings(), printed_log()), print_note)
     return ApplyOptions(check, leaves_conflicts=not can_ask)
+
+
+def offer_update(refused: MergeRefused) -> NoReturn:
+    """Report a refused merge, and ask whether to update the result. The command fails in either case."""
+    status = report(refused)
+    if typer.confirm("Update the result now? Its agents may be called.", err=True):
+        from codeconvoy.orchestrator.ui.cli.run_update import run_update  # slow to import
+
+        run_update(refused.job_id, None, Output.TEXT)
+    raise typer.Exit(status)
 
 
 def report_applied(applied: Applied, output: Output) -> None:

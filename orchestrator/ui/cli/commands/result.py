@@ -8,11 +8,12 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.actions.apply import ApplyOptions, PendingApply, prepare_apply, prepare_changes
+from codeconvoy.orchestrator.actions.apply_check import MergeRefused
 from codeconvoy.orchestrator.actions.apply_plan import describe_commits
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.ui.cli.applied import report_applied, terminal_options
+from codeconvoy.orchestrator.ui.cli.applied import offer_update, report_applied, terminal_options
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -126,7 +127,13 @@ def apply_job(
         can_ask and bool(pending.plan.other_jobs) and not pending.is_undone and _asks_for_job_alone(pending)
     )
     options = ApplyOptions(check=None) if no_check else terminal_options(can_ask=can_ask)
-    report_applied(pending.apply_alone(options) if is_alone else pending.apply(options), output)
+    try:
+        applied = pending.apply_alone(options) if is_alone else pending.apply(options)
+    except MergeRefused as refused:
+        if not can_ask:
+            raise
+        offer_update(refused)
+    report_applied(applied, output)
 
 
 def _asks_for_foreign(pending: PendingApply) -> bool:

@@ -1,15 +1,12 @@
 """`convoy update`: brings a result up to the tip of the user's branch."""
 
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId, VerboseOption
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, stdout, terminal_control
-from codeconvoy.orchestrator.ui.cli.run_job import run_spec
-from codeconvoy.orchestrator.ui.cli.watching import watch_job
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption
+from codeconvoy.orchestrator.ui.cli.run_update import run_update
 
 
 def update_result(
@@ -37,15 +34,4 @@ def update_result(
     convoy update 5f0c --budget 2
     ```
     """
-    with terminal_control().steer_attended(
-        lambda steering: steering.update(job, Path.cwd(), budget)
-    ) as outcome:
-        continuation, _ = outcome
-        latest = continuation.job
-        if continuation.successor is not None:
-            run_spec(continuation.successor, output, is_verbose=is_verbose, offers_review=True)
-        elif output is Output.JSON:
-            watch_job(latest.job_id, output, is_verbose=is_verbose)
-        else:
-            assert latest.spec is not None, "the job has a result"
-            stdout().print(plain(f"The result is up to date with {latest.spec.ref}"))
+    run_update(job, budget, output, is_verbose=is_verbose, offers_review=True)

@@ -8,11 +8,13 @@ from pathlib import Path
 
 import msgspec
 import pytest
+import typer
 
 from codeconvoy.orchestrator.actions.apply import ApplyOptions, ApplyOutcome, PendingApply, prepare_apply
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused
 from codeconvoy.orchestrator.actions.project import merging
 from codeconvoy.orchestrator.actions.take_over import open_job
+from codeconvoy.orchestrator.ui.cli import run_update
 from codeconvoy.orchestrator.ui.cli.commands import result
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
@@ -239,6 +241,33 @@ def test_commits_of_another_branch_come_only_after_a_question(jobs, monkeypatch,
     assert "b.txt" in texts_of(jobs.repo, "main")
     assert ("draft.txt" in texts_of(jobs.repo, "main")) is has_draft
     assert "“Work in progress”" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("typed", "is_updated"), [("y\n", True), ("\n", False)])
+def test_a_conflict_at_a_terminal_leads_to_the_offer_of_an_update(jobs, monkeypatch, typed, is_updated):
+    job = run(jobs, "a.txt")
+    commit(jobs.repo, {"a.txt": b"mine\n"})
+    before = state_of(jobs.repo)
+    updated = []
+    monkeypatch.chdir(jobs.repo)
+    monkeypatch.setattr(result, "with_fleet", lambda work: jobs.wait(work(jobs.fleet)))
+    monkeypatch.setattr(result, "is_attended", lambda: True)
+    monkeypatch.setattr(run_update, "run_update", lambda job_id, *_: updated.append(job_id))
+    monkeypatch.setattr("sys.stdin", io.StringIO(typed))
+    with pytest.raises(typer.Exit) as ended:
+        result.apply_job(job.job_id)
+    assert ended.value.exit_code == 2
+    assert updated == ([job.job_id] if is_updated else [])
+    assert state_of(jobs.repo) == before
+
+
+def test_no_update_is_offered_for_a_branch_that_the_result_does_not_follow(jobs):
+    job = run(jobs, "a.txt")
+    git(jobs.repo, "switch", "-c", "feature")
+    commit(jobs.repo, {"a.txt": b"mine\n"})
+    with pytest.raises(BadInput, match="conflicts with feature") as refused:
+        prepared(jobs, job).apply(ApplyOptions(leaves_conflicts=False))
+    assert "update" not in refused.value.remedy
 
 
 def test_work_in_an_opened_worktree_is_named_until_the_branch_has_it(jobs, tmp_path):

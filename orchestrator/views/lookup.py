@@ -58,7 +58,7 @@ async def find_task(
     """
     if prefix is not None:
         known = await projection.jobs()
-        job, state = task_in(known, prefix)
+        job, state = task_in(known, _only_goal(known, prefix) or prefix)
         is_goal_id = prefix != state.task.task_id and not state.task.continues
         return latest_tasks(known)[state.task.task_id] if is_goal_id else (job, state)
     jobs = await default_jobs(projection)
@@ -79,6 +79,15 @@ async def find_task(
         f"Give one of: {names}" if 0 < len(candidates) <= SHOWN else "Give its id: `convoy tasks` lists them"
     )
     raise BadInput("TASK", reason, remedy)
+
+
+def _only_goal(jobs: Sequence[JobState], prefix: str) -> str:
+    """Return the id of the only goal of the job that a prefix names; empty if it may name a task."""
+    if any(task_id.startswith(prefix) for job in jobs for task_id in job.tasks):
+        return ""
+    states = (state for job in jobs if job.job_id.startswith(prefix) for state in job.tasks.values())
+    goals = {state.task.goal_id for state in states if ANY_GOAL.fits(state)}
+    return goals.pop() if len(goals) == 1 and _START_OF_ID.fullmatch(prefix) else ""
 
 
 async def default_recipient(projection: Jobs, text: str, *, is_answer: bool) -> str:
@@ -303,6 +312,7 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
 async def find_job(projection: Jobs, wanted: str | None) -> JobState:
     """Return the only job whose id begins with `wanted`; for None, the first of `default_jobs`.
 
+    The id of a goal or a task means the latest job that has worked on it.
     One that was submitted a moment ago may not have reached the projection: a whole id is waited for.
 
     Raises:
@@ -320,7 +330,11 @@ async def find_job(projection: Jobs, wanted: str | None) -> JobState:
         if clock() >= deadline:
             break
         await asyncio.sleep(POLL_SECONDS)
-    matches = [job for job in await projection.jobs() if job.job_id.startswith(wanted)]
+    jobs = await projection.jobs()
+    matches = [job for job in jobs if job.job_id.startswith(wanted)]
+    if not matches and any(task_id.startswith(wanted) for job in jobs for task_id in job.tasks):
+        goal_id = task_in(jobs, wanted)[1].task.goal_id
+        return next(job for job in jobs if any(state.task.goal_id == goal_id for state in job.tasks.values()))
     if not matches:
         raise BadInput("job", f"there is no job {wanted!r}", _SEE_JOBS)
     if len(matches) > 1:

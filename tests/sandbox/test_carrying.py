@@ -4,14 +4,12 @@ import pytest
 
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
 from codeconvoy.orchestrator.views.inbox import read_inbox
-from codeconvoy.orchestrator.views.lookup import find_task
+from codeconvoy.orchestrator.views.lookup import find_job, find_task
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
-
-extended = pytest.mark.extended
 
 
 @pytest.fixture
@@ -52,6 +50,7 @@ def result_of(repo, job):
     return texts_of(repo, job.published.branch)
 
 
+@pytest.mark.smoke
 def test_a_follow_up_after_a_rewrite_has_all_goals_and_calls_only_its_own_agent(repo, jobs):
     first = jobs.run("call a", "write b")
     goal = goal_ids(first)["call a"]
@@ -62,12 +61,14 @@ def test_a_follow_up_after_a_rewrite_has_all_goals_and_calls_only_its_own_agent(
     subjects = git(repo, "log", "--format=%s", f"main..{second.published.branch}").splitlines()
     assert sorted(subjects) == ["call a", "write b", "write c"]
     assert [task.goal_id for task in jobs.rounds] == [goal]
-    assert jobs.wait(find_task(jobs.fleet.jobs(), goal[:8]))[0].job_id == second.job_id
+    for printed in (goal[:6], second.job_id[:8]):
+        assert jobs.wait(find_task(jobs.fleet.jobs(), printed))[1].task.task_id == jobs.rounds[0].task_id
+        assert jobs.wait(find_job(jobs.fleet.jobs(), printed)).job_id == second.job_id
     assert "b" in texts_of(repo, first.published.branch)
     assert jobs.audit().clean
 
 
-@pytest.mark.parametrize("is_running", [False, pytest.param(True, marks=extended)])
+@pytest.mark.parametrize("is_running", [False, True])
 @pytest.mark.parametrize(
     ("move", "goal", "told", "path", "text"),
     [
@@ -93,7 +94,6 @@ def test_only_the_author_at_fault_is_called(repo, jobs, coder, is_running, move,
     assert jobs.audit().clean
 
 
-@extended
 def test_changes_that_build_on_each_other_are_carried_in_their_order(repo, jobs):
     first = jobs.run("sign bob")
     jobs.run("sign cay")
@@ -104,7 +104,6 @@ def test_changes_that_build_on_each_other_are_carried_in_their_order(repo, jobs)
     assert len(jobs.rounds) == 3
 
 
-@extended
 def test_a_goal_that_was_not_carried_is_named_and_the_next_job_tries_again(repo, jobs, coder):
     first = jobs.run("sign bob", "write b")
     sign(repo)
@@ -120,7 +119,6 @@ def test_a_goal_that_was_not_carried_is_named_and_the_next_job_tries_again(repo,
     assert files.keys() >= {"b", "c"}
 
 
-@extended
 def test_a_message_reaches_an_agent_that_has_failed_to_carry_its_goal(repo, jobs, coder):
     first = jobs.run("sign bob")
     sign(repo)
@@ -132,7 +130,6 @@ def test_a_message_reaches_an_agent_that_has_failed_to_carry_its_goal(repo, jobs
     assert len(jobs.rounds) == 1
 
 
-@extended
 def test_undone_and_applied_goals_are_not_carried(repo, jobs):
     first = jobs.run("write a")
     git(repo, "merge", "--quiet", "--squash", first.published.branch)
@@ -146,7 +143,6 @@ def test_undone_and_applied_goals_are_not_carried(repo, jobs):
     assert files.keys() == {"api", "list", "mine", "a", "c"}
 
 
-@extended
 @pytest.mark.parametrize("undone", ["goal", "old job", "carrying job"])
 def test_an_undo_after_a_carry_takes_back_only_what_it_names(repo, jobs, undone):
     first = jobs.run("write a")
@@ -160,7 +156,6 @@ def test_an_undo_after_a_carry_takes_back_only_what_it_names(repo, jobs, undone)
     assert texts_of(repo, last.published.branch).keys() == {"api", "list", "mine", *kept}
 
 
-@extended
 @pytest.mark.parametrize(
     ("move", "goal", "path", "text"),
     [(sign, "sign bob", "list", "names: ann bob\n"), (rename, "call a", "a.call", "sum\n")],
@@ -177,7 +172,6 @@ def test_a_named_workspace_keeps_its_branch_and_its_commits(repo, jobs, move, go
     assert jobs.audit().clean
 
 
-@extended
 def test_jobs_that_are_submitted_together_carry_a_goal_once(repo, jobs):
     jobs.run("sign bob")
     sign(repo)
@@ -188,7 +182,6 @@ def test_jobs_that_are_submitted_together_carry_a_goal_once(repo, jobs):
     assert len(jobs.rounds) == 4
 
 
-@extended
 def test_a_commit_on_the_result_branch_is_carried_too(repo, jobs):
     first = jobs.run("write a")
     git(repo, "switch", "--quiet", first.published.branch)
@@ -199,7 +192,6 @@ def test_a_commit_on_the_result_branch_is_carried_too(repo, jobs):
     assert len(jobs.rounds) == 1
 
 
-@extended
 def test_the_inbox_shows_each_goal_once_under_its_id_until_it_is_applied(repo, jobs, coder):
     def shown():
         jobs.wait(jobs.memory.settle())

@@ -13,7 +13,6 @@ from codeconvoy.orchestrator.views.inbox import ResultState, read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
-from tests.support.extended import sampled
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.seeds import seeds
 from tests.support.worlds.daily_jobs import texts_of
@@ -238,7 +237,7 @@ class Week:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(2), 0))
+@pytest.mark.parametrize("seed", seeds(2))
 def test_a_week(tmp_path, seed):
     agent = ShopAgent()
     with goal_jobs(repository(tmp_path / "shop", FILES), agent, CHECK) as jobs:

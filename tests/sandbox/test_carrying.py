@@ -2,6 +2,7 @@
 
 import pytest
 
+from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
 from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
@@ -213,3 +214,40 @@ def test_the_inbox_shows_each_goal_once_under_its_id_until_it_is_applied(repo, j
     assert shown() == (["ready", "ready"], "convoy apply")
     git(repo, "merge", "--ff-only", last.published.branch)
     assert shown() == (["applied", "applied"], "")
+
+
+def test_a_goal_that_was_not_carried_can_be_given_up(repo, jobs, coder):
+    first = jobs.run("sign bob", "write b")
+    sign(repo)
+    coder.gives_up = True
+    jobs.update(first)
+    jobs.undo(goal_ids(first)["sign bob"])
+    assert result_of(repo, jobs.run("write c"))["list"] == "names: ann\n"
+
+
+def test_a_retry_carries_what_a_job_has_lacked(repo, jobs, coder):
+    coder.meanwhile = lambda: sign(repo)
+    coder.gives_up = True
+    failed = jobs.run("sign bob", "write b")
+    assert failed.status is JobStatus.PARTIAL
+    coder.gives_up = False
+    files = result_of(repo, jobs.finish(jobs.wait(plan_retry(jobs.fleet, failed))))
+    assert files["list"] == "names: ann bob\n"
+    assert [task.goal for task in jobs.rounds].count("write b") == 1
+
+
+def test_no_author_is_paid_for_a_branch_that_fails_by_itself(repo, jobs):
+    first = jobs.run("call a", "write b", preflight=True)
+    commit(repo, {"broken.call": b"nothing\n"}, "Break the check")
+    assert jobs.update(first).status is JobStatus.FAILED
+    commit(repo, {"broken.call": None}, "Mend it")
+    assert result_of(repo, jobs.update(first)).keys() >= {"a.call", "b"}
+    assert len(jobs.rounds) == 2
+
+
+def test_an_edit_follows_a_file_that_the_user_has_renamed(repo, jobs):
+    first = jobs.run("sign bob")
+    git(repo, "mv", "list", "names")
+    amend(repo)
+    assert result_of(repo, jobs.update(first))["names"] == "names: bob\n"
+    assert len(jobs.rounds) == 1

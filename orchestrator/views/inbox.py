@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -48,6 +49,8 @@ class Inbox:
     workspaces: Mapping[str, WorkspaceResult]
     has_workers: bool = True
     """False if the caller knows that no fleet works on open jobs."""
+    needs_switch: bool = False
+    """Another branch is checked out in the repository, so `convoy apply` would change that one."""
 
     @property
     def is_idle(self) -> bool:
@@ -189,6 +192,8 @@ class Inbox:
             return ""
         if not self.is_local:
             return f"convoy diff {short}"
+        if self.needs_switch:
+            return f"git switch {shlex.quote(self.branch)}"
         return "convoy apply" if self.is_current else f"convoy apply {short}"
 
     def pending_jobs(self, workspace: str) -> list[JobState]:
@@ -245,7 +250,7 @@ async def read_inboxes(fleet: Fleet, jobs: Sequence[JobState], directory: Path |
     Args:
         fleet: the connected fleet.
         jobs: the jobs, the latest first.
-        directory: where the user is, if commands are typed there.
+        directory: where the user is. Default: in the repository of each job.
     """
     specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.plan_only]
     workspaces = await _read_workspaces(fleet, {name for job, _ in specs for name in _workspace_names(job)})
@@ -260,13 +265,16 @@ async def read_inboxes(fleet: Fleet, jobs: Sequence[JobState], directory: Path |
         by_branch.setdefault(repositories[spec.repository].branch_of(ref), []).append(view)
 
     return [
-        await asyncio.to_thread(_assemble, branch, views[::-1], workspaces, is_current=branch == current)
+        await asyncio.to_thread(_assemble, branch, views[::-1], workspaces, current)
         for branch, views in by_branch.items()
     ]
 
 
 def _assemble(
-    branch: UserBranch, views: Sequence[JobView], known: Mapping[str, WorkspaceResult], *, is_current: bool
+    branch: UserBranch,
+    views: Sequence[JobView],
+    known: Mapping[str, WorkspaceResult],
+    current: UserBranch | None,
 ) -> Inbox:
     """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
     repository = UserRepository(branch.repository)
@@ -277,7 +285,17 @@ def _assemble(
         for name, next_base in zip_longest(names, next_bases, fillvalue="")
     }
     history = follow_goals(views, workspaces, branch.name)
-    return Inbox(branch.repository, branch.name, is_current, repository.is_local, views, history, workspaces)
+    checked_out = repository.current_branch()
+    return Inbox(
+        repository=branch.repository,
+        branch=branch.name,
+        is_current=repository.is_local and branch == (current or checked_out),
+        is_local=repository.is_local,
+        views=views,
+        history=history,
+        workspaces=workspaces,
+        needs_switch=branch != checked_out and repository.has_branch(branch.name),
+    )
 
 
 def _workspace_names(job: JobState) -> list[str]:

@@ -67,10 +67,13 @@ class UserRepository:
             name = self._repo.head.shorthand
         return UserBranch(self._name, name)
 
+    def has_branch(self, name: str) -> bool:
+        return self._commit(f"refs/heads/{name}") is not None
+
     def branch_of(self, ref: str) -> UserBranch:
         """Return the branch that work on a ref is for. A tag or a commit stands for the one that has it."""
         name = ref.removeprefix("refs/heads/")
-        if self._repo is None or self._commit(f"refs/heads/{name}") is not None:
+        if self._repo is None or self.has_branch(name):
             return UserBranch(self._name, name)
         start = self._commit(ref)
         head = self._commit("HEAD")

@@ -87,7 +87,10 @@ def test_a_job_outlives_its_server_and_no_repeated_call_pays_twice(fleet, repo):
         assert (told["job"], told["is_repeated"]) == (job, True)
         assert (await tools("diff", job=job))["data"]["patch"].endswith("+pg\n")
         assert (await tools("why", job=job, path="db.txt", line=1))["task"] == question["task"]
-        assert (await tools("status"))["data"]["jobs"][0]["job"] == job
+        listed = await tools("status")
+        assert listed["data"]["jobs"][0]["job"] == job
+        assert {goal["state"] for goal in listed["data"]["result"]["goals"]} == {"ready"}
+        assert listed["next_command"] == "convoy apply"
 
     with_tools(make_server(repo), scenario)
 

@@ -31,8 +31,7 @@ def offer_review(job: JobState, seconds: float = OFFER_SECONDS) -> None:
     key = ""
     if seconds:
         offer = Text.assemble("press ", (REVIEW_KEY, "bold"), f" within {seconds:.0f} s")
-        console.print(named_row("review", "").append(offer), end="")
-        key = read_key(seconds)
+        key = read_key(partial(console.print, named_row("review", "").append(offer), end=""), seconds)
         console.file.write("\r\x1b[K")
     console.print(named_row("review", REVIEW_COMMAND))
     if key == REVIEW_KEY:

@@ -99,7 +99,8 @@ class Review(FullScreenView):
     @property
     def can_apply(self) -> bool:
         is_waiting = any(goal.awaits_apply for goal in self.goals)
-        return is_waiting and self.inbox.is_local and not (self.inbox.open_views or self.can_update)
+        is_at_hand = self.inbox.is_local and not self.inbox.needs_switch
+        return is_waiting and is_at_hand and not (self.inbox.open_views or self.can_update)
 
     # Actions
 

@@ -12,7 +12,7 @@ import signal
 import sys
 import termios
 import tty
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, redirect_stderr, redirect_stdout, suppress
 
 from prompt_toolkit.application import Application
@@ -59,8 +59,8 @@ async def full_screen(view: FullScreenView) -> AsyncIterator[asyncio.Task[None]]
                 print_note(text)
 
 
-def read_key(seconds: float) -> str:
-    """Return the key that is pressed within some time; empty if there is none, or if it is Ctrl-C."""
+def read_key(ask: Callable[[], None], seconds: float) -> str:
+    """Call `ask`, and return the key that is pressed in time; empty if there is none, or if it is Ctrl-C."""
     if not _is_in_foreground():
         return ""
     with suppress(KeyboardInterrupt, OSError, termios.error):
@@ -68,6 +68,7 @@ def read_key(seconds: float) -> str:
         before = termios.tcgetattr(keyboard)
         try:
             tty.setcbreak(keyboard)  # it also discards what was typed ahead
+            ask()
             if select.select([keyboard], [], [], seconds)[0]:
                 return os.read(keyboard, _KEY_BYTES).decode(errors="replace")
         finally:

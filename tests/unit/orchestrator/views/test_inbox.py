@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.actions import retry as retrying
 from codeconvoy.orchestrator.actions.retry import plan_retry, retry_task
 from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.undo import undo
-from codeconvoy.orchestrator.views.inbox import Inbox, read_inbox, read_result_changes
+from codeconvoy.orchestrator.views.inbox import Inbox, read_inbox, read_inboxes, read_result_changes
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
 from codeconvoy.schemas.errors import AgentError
@@ -84,6 +84,8 @@ def test_each_branch_has_its_own_result_and_a_deleted_one_is_not_advertised(jobs
     assert inbox_of(jobs) is None
     jobs.run("b.txt", "2\n")
     assert states(jobs) == {"b.txt": "ready"}
+    both = jobs.wait(read_inboxes(jobs.fleet, jobs.wait(jobs.fleet.jobs().jobs()), jobs.repo))
+    assert [inbox.next_command for inbox in both] == ["convoy apply", "git switch main"]
     git(jobs.repo, "switch", "main")
     assert states(jobs) == {"a.txt": "ready"}
     assert jobs.wait(find_job(jobs.fleet.jobs(), None)).published.branch == branch

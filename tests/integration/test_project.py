@@ -73,8 +73,9 @@ def test_without_a_preflight_an_agent_can_write_the_check(convoy):
 
 
 def test_an_agent_gets_the_bases_result_if_a_landed_change_has_broken_prepare(convoy, web):
-    # The first edit lands because the check fails without it, too.
-    commands = ("--prepare", "grep old a.txt && mkdir deps && cp a.txt deps", "--check", "test -f b.txt")
+    # The first edit lands because the check fails without it, too, and there is no gate.
+    prepare = "grep old a.txt && mkdir deps && cp a.txt deps"
+    commands = ("--no-gate", "--prepare", prepare, "--check", "test -f b.txt")
     goals = ("RUN echo broken > a.txt", "RUN cat a.txt deps/a.txt > b.txt")
     job = convoy("run", "--agent", "script", "--parallel", "1", *commands, *goals, "-o", "json").json()
     assert git(web, "show", f"{job['branch']}:web/b.txt") == "broken\nold"

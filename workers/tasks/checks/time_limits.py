@@ -25,7 +25,10 @@ def time_after_turn(scratch_seconds: float, agents: float) -> float:
     """Return how long a command may take if it is to run after each turn, and not only at the gate.
 
     All agents together should spend about one run from scratch, which a failure at the gate would waste.
+    A single agent's failure wastes nobody else's run, and most changes pass.
     """
+    if agents == 1:
+        return ROUND_SECONDS
     return ROUND_SECONDS + scratch_seconds / max(MIN_SHARERS, agents)
 
 

@@ -201,7 +201,7 @@ def _judge_first(evidence: Evidence) -> Move:
     alone = evidence.verdicts(1)
     control = evidence.head
     failures = [run for run in evidence.runs_on(1) if not run.has_passed]
-    if failures and control.order < failures[0].order:
+    if failures and control.order <= failures[0].order:
         return _RUN_HEAD
     if evidence.is_due(1):
         return _RUN_ALONE
@@ -217,7 +217,7 @@ def _judge_first(evidence: Evidence) -> Move:
         return SendBack(last, doubt)
     if first.is_slow and last.timed_out and doubt is None:  # the run that was cut short was its first failure
         return SendBack(last)
-    if last.order < control.order:
+    if last.order <= control.order:
         return _RUN_ALONE
     if not _has_failed_before(evidence, last):
         return _RUN_HEAD
@@ -258,7 +258,7 @@ def _has_failed_before(evidence: Evidence, last: CheckRun) -> bool:
     is_steady = len(evidence.verdicts(1)) >= FLAKY_FAILURES
     for prefix in evidence.prefixes:
         for run in evidence.runs_on(prefix):
-            if run.order > evidence.head.order or not _is_worse(evidence, prefix, run):
+            if run.order >= evidence.head.order or not _is_worse(evidence, prefix, run):
                 continue
             earlier = _broken_tests(evidence, prefix, run)
             is_same = is_steady or not (tests and earlier) or not tests.isdisjoint(earlier)

@@ -408,6 +408,18 @@ def test_a_failed_download_does_not_make_the_check_flaky() -> None:
     assert (outages, world.state.green, world.state.flaky) == ([], 1, 0)
 
 
+def test_a_run_beside_a_failure_is_no_control() -> None:
+    world = fill(GateWorld({"a": b""}, width=2, has_report=True), 2)
+    failures = [CheckRun(CheckOutcome.FAILED, "", report_of(["a"]))]
+
+    async def fail_once(request: CheckRequest) -> CheckRun | None:
+        return failures.pop() if failures and request.prefix == 2 else None
+
+    world.interfere = fail_once
+    world.drain()
+    assert world.blamed() == set()
+
+
 def test_two_different_flaky_tests_are_no_repeated_failure() -> None:
     world = fill(GateWorld({"a": b""}, has_report=True), 1)
     failures = {1: "one", 3: "other"}

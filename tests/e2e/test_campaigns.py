@@ -178,7 +178,7 @@ def test_a_finder_that_crashes_starts_no_agent_and_is_no_success(fleet, tmp_path
     repo = repository(tmp_path / "crash", texts(1))
     ended = fleet.run_job(campaign(repo, "Renew", "no-such-linter | head", max_rounds=1))
     assert (ended["status"], ended["campaign"]["left"], ended["units"]) == ("failed", None, {})
-    assert "no-such-linter: not found" in ended["reason"]
+    assert "no-such-linter: command not found" in ended["reason"]
 
 
 @pytest.mark.extended

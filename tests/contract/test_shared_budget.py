@@ -168,6 +168,7 @@ async def project(place: BudgetedJob, stop: asyncio.Event) -> None:
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("world", sampled(["memory", "kafka", "kafka-848"], 1), indirect=True)
 def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: BusWorld, redis_url: str) -> None:
     budget = Budget(tokens=20 * WORST)
@@ -187,6 +188,7 @@ def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: BusWorld, r
     run(go(), WAIT_SECONDS)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("world", sampled(["memory", "kafka", "kafka-848"], 1), indirect=True)
 def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(
     world: BusWorld, redis_url: str

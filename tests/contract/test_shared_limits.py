@@ -130,6 +130,7 @@ def _ask(url: str, redis_url: str, prefix: str, many: int, ready: Any, said: Any
     asyncio.run(go())
 
 
+@pytest.mark.extended
 def test_two_hundred_prompts_of_four_processes_are_one_call_though_its_first_caller_was_killed(
     redis_url: str, prefix: str
 ) -> None:

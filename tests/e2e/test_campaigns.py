@@ -120,7 +120,6 @@ def test_a_true_type_lands_and_the_errors_of_its_callers_become_work(
     assert texts_of(repo, "result") == TYPED and "has no check" in ended["warnings"][0]
 
 
-@pytest.mark.extended
 def test_json_without_a_check_and_each_miss_goes_back(fleet, tmp_path):
     repo = repository(tmp_path / "notes", {"a.txt": b"old\n", "keep.txt": b"kept\n"})
     goal = (
@@ -157,7 +156,6 @@ def test_a_pilot_shows_its_diff_and_waits_and_a_rule_reaches_the_rest(fleet, tmp
     assert sorted(text.split()[0] for text in texts_of(repo, "result").values()) == ["fresh", "new"]
 
 
-@pytest.mark.extended
 def test_what_resists_is_named_and_a_retry_continues_on_the_branch(fleet, tmp_path):
     repo = repository(tmp_path / "hard", texts(2))
     goal = (
@@ -181,7 +179,6 @@ def test_a_finder_that_crashes_starts_no_agent_and_is_no_success(fleet, tmp_path
     assert "no-such-linter: command not found" in ended["reason"]
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("finder", ["sh check | grep old", "sh filtered"])
 @pytest.mark.parametrize(("edit", "status"), [("(", "partial"), ("fine = 1", "succeeded")])
 def test_problems_may_vanish_by_a_common_cause_but_not_by_a_stop(fleet, tmp_path, finder, edit, status):
@@ -213,7 +210,6 @@ def test_what_a_finder_corrects_in_its_own_copy_is_still_a_problem(fleet, tmp_pa
     assert [one["path"] for one in found["problems"]] == ["app/m.py"]
 
 
-@pytest.mark.extended
 def test_problems_that_a_fix_uncovers_in_its_own_file_land_and_those_that_it_writes_do_not(fleet, tmp_path):
     repo = repository(tmp_path / "chain", {"a.txt": b"first\nold\nold\n"})
     goal = (

@@ -1,5 +1,7 @@
 """Changes that are green alone and red together: one is mended, one is rescued, and no tip is ever red."""
 
+import pytest
+
 from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
@@ -22,6 +24,7 @@ done
 NAMES = ("polite.1", "polite.2", "stubborn.1", "stubborn.2", "innocent")
 
 
+@pytest.mark.smoke
 def test_changes_that_are_red_together(kafka, redis_url, prefix, tmp_path):
     repo = repository(tmp_path / "shop", {"check.sh": CHECK})
     agent = tmp_path / "agent" / "run"

@@ -18,6 +18,8 @@ from tests.support.processes.fleets import EDITORS, Done, ProcessFleet, until
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 from tests.support.servers.ports import CLOSED
 
+pytestmark = pytest.mark.smoke
+
 ACCOUNTS = '''"""Accounts."""
 import sys
 import os

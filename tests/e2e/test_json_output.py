@@ -81,7 +81,6 @@ def goal(script, *lines):
     return {"role": "author", "goal": "\n".join(("A goal", f"author: {script}", *lines))}
 
 
-@pytest.mark.extended
 def test_every_command_prints_what_the_page_describes(session):
     for play in (results, requests, conflicts, campaign, operations):
         play(session)

@@ -155,7 +155,6 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert has_ended(fleet) and user.fleet() is None
 
 
-@pytest.mark.extended
 def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
     user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="red", TMUX_PANE="%1")
     [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
@@ -208,7 +207,6 @@ def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
     assert up.wait(WAIT_SECONDS) == 0 and not (user.data / "fleet.sock").exists()
 
 
-@pytest.mark.extended
 def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
     user.script("-c", CLIENT, CONVOY_LINGER_SECONDS="2")
     fleet = user.fleet()
@@ -216,7 +214,6 @@ def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(use
     assert user.published("one.txt") == "1"
 
 
-@pytest.mark.extended
 def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     assert user.type("jobs").wait(300) == 0
     fleet = user.fleet()

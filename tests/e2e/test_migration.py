@@ -84,7 +84,6 @@ def test_it_runs_out_of_budget_and_its_retry_builds_on_the_same_helper(fleet, pr
     assert sum("Add a helper" in prompt for prompt in prompts()) == 1 and "Be brief" in prompts()[-1]
 
 
-@pytest.mark.extended
 def test_groundwork_whose_branch_was_deleted_is_laid_again(fleet, prompts, tmp_path):
     repo = repository(tmp_path / "afresh", callers(1))
     first = migrate(fleet, repo, "--budget", "1.2")
@@ -93,7 +92,6 @@ def test_groundwork_whose_branch_was_deleted_is_laid_again(fleet, prompts, tmp_p
     assert again["status"] == "succeeded" and "getJson" in git(repo, "show", f"{again['branch']}:http.ts")
 
 
-@pytest.mark.extended
 def test_a_false_positive_is_escalated_and_only_the_user_can_accept_it(fleet, prompts, tmp_path):
     repo = repository(tmp_path / "wire", WIRE)
     first = migrate(fleet, repo, "--escalate", "strong")

@@ -119,7 +119,6 @@ def test_ctrl_c_publishes_and_the_printed_command_continues(user):
     assert not user.has_fleet() and len(user.mirror.requests) == len(user.mirror.files)
 
 
-@pytest.mark.extended
 def test_the_job_of_a_killed_command_resumes_only_after_an_announcement(user):
     user.start_two_goals().kill()
     until(lambda: not user.has_fleet(), "the fleet has stopped")
@@ -148,7 +147,6 @@ def test_runs_share_a_fleet_that_stops_after_the_last_and_a_mock_is_announced(us
     assert (second.end().returncode, user.has_fleet()) == (1, False)
 
 
-@pytest.mark.extended
 def test_a_detached_job_outlives_its_command_until_down_and_the_user_is_notified(user):
     events = user.repository.parent / "events"
     user.environment["CONVOY_NOTIFY"] = "cat >> events"
@@ -175,7 +173,6 @@ def test_a_detached_job_outlives_its_command_until_down_and_the_user_is_notified
     assert not user.files_with(TOKEN) and len(events.read_text().splitlines()) == 1
 
 
-@pytest.mark.extended
 def test_a_fleet_stops_after_a_submitted_job_and_its_secret_can_be_erased(user):
     (user.repository / "settings.env").write_text("TOKEN=made-up-canary\nDEBUG=0\n")
     git(user.repository, "add", ".")

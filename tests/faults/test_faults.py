@@ -9,7 +9,6 @@ from signal import SIGKILL, SIGSTOP
 
 import pytest
 
-from tests.support.extended import sampled
 from tests.support.processes.fault_process import Step
 from tests.support.processes.fault_schedule import OTHER, SCALED, schedule
 from tests.support.processes.fault_storm import Storm
@@ -50,6 +49,7 @@ def here(shared: FaultWorld) -> Iterator[FaultWorld]:
     shared.calm()
 
 
+@pytest.mark.smoke
 def test_a_worker_killed_at_any_step_has_its_tasks_done_elsewhere(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES, *(f"{role}/1" for role in ROLES))
@@ -90,6 +90,7 @@ def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(
     here.check_repeated(UNSTORED)
 
 
+@pytest.mark.smoke
 def test_folds_killed_or_stopped_while_they_write(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES)
@@ -126,7 +127,6 @@ def test_folds_killed_or_stopped_while_they_write(here: FaultWorld, tmp_path: Pa
     here.check()
 
 
-@pytest.mark.extended
 def test_a_schedule_of_faults_drawn_from_a_seed(here: FaultWorld, tmp_path: Path) -> None:
     seed = int(os.environ.get(SEED_VARIABLE, "1"))
     faults = schedule(seed)
@@ -142,7 +142,7 @@ def test_a_schedule_of_faults_drawn_from_a_seed(here: FaultWorld, tmp_path: Path
     here.check()
 
 
-@pytest.mark.parametrize("lost", sampled(["kafka+redis", "kafka", "redis"], 1))
+@pytest.mark.parametrize("lost", ["kafka+redis", "kafka", "redis"])
 def test_services_killed_in_the_middle_of_calls(here: FaultWorld, tmp_path: Path, lost: str) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES[:2])
@@ -162,7 +162,6 @@ def test_services_killed_in_the_middle_of_calls(here: FaultWorld, tmp_path: Path
     here.check()
 
 
-@pytest.mark.extended
 def test_a_broker_killed_in_the_middle_of_everything(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES[:2])
@@ -177,7 +176,6 @@ def test_a_broker_killed_in_the_middle_of_everything(here: FaultWorld, tmp_path:
     here.check()
 
 
-@pytest.mark.extended
 def test_with_the_settings_that_ship_tasks_of_a_killed_worker_soon_run_elsewhere(
     here: FaultWorld, tmp_path: Path
 ) -> None:

@@ -17,7 +17,6 @@ TOPICS = Topics("restarted", 1)
 AT = TopicPartition(TOPICS.events, 0)
 
 
-@pytest.mark.extended
 def test_a_reader_finds_the_ends_of_logs_at_once(tmp_path: Path) -> None:
     with own_services(tmp_path) as (kafka, _):
 

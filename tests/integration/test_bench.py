@@ -11,8 +11,6 @@ from tests.bench.__main__ import ALL
 from tests.bench.real_projects import PROJECTS
 from tests.support.waits import WAIT_SECONDS
 
-pytestmark = pytest.mark.extended
-
 _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv}
 NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in PROJECTS]
 """The real projects need their registries, and have no smaller size."""

@@ -46,7 +46,6 @@ def test_a_question_is_answered_by_a_follow_up_and_nothing_is_printed(repo, capf
     assert (capfd.readouterr(), handlers) == (("", ""), [])
 
 
-@pytest.mark.extended
 def test_a_job_file_is_cancelled_and_retried_with_a_rule(repo):
     job_file = {"repository": ".", "tasks": [{"role": "script", "goal": STUCK}]}
     (repo / "job.yaml").write_text(json.dumps(job_file | {"pipeline": {"review": [], "test": []}}))
@@ -88,7 +87,6 @@ def test_a_start_that_is_cancelled_while_the_fleet_starts_submits_nothing(repo, 
     assert "Never wanted" not in [job.title for job in Client(repo).jobs()]
 
 
-@pytest.mark.extended
 def test_a_campaign(repo):
     convoy = Client(repo)
     job = convoy.start("RUN sed -i s/TODO/done/ a.txt b.txt", until="grep -n TODO a.txt b.txt")

@@ -94,7 +94,6 @@ def test_diff_shows_the_edits_of_a_running_agent_long_before_a_checkpoint_is_due
     assert (diff["files"], diff["drafts"]) == (["now.txt"], [])
 
 
-@pytest.mark.extended
 def test_diff_shows_the_edits_of_an_agent_while_its_check_runs(place):
     fleet = place.fleet
     place.server.model = editor

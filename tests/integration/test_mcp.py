@@ -95,7 +95,6 @@ def test_a_job_outlives_its_server_and_no_repeated_call_pays_twice(fleet, repo):
     with_tools(make_server(repo), scenario)
 
 
-@pytest.mark.extended
 def test_a_retry_keeps_to_the_budget_of_the_project_and_to_its_repository(fleet, repo, tmp_path):
     job = Client(repo).start(STUCK, budget=100)
 
@@ -110,7 +109,6 @@ def test_a_retry_keeps_to_the_budget_of_the_project_and_to_its_repository(fleet,
     assert retried != job and fleet.job(retried).spec.budget.usd == 5
 
 
-@pytest.mark.extended
 def test_only_a_person_gets_a_campaign_past_its_pilot(repo, tmp_path):
     repo = project(tmp_path / "many", **{f"{name}.txt": b"TODO\n" * 20 for name in "abcde"})
     goal = "RUN sed -i /TODO/d $(echo \"$prompt\" | grep -o '[a-e]\\.txt' | head -1)"
@@ -128,7 +126,6 @@ def test_only_a_person_gets_a_campaign_past_its_pilot(repo, tmp_path):
     with_tools(make_server(repo), scenario)
 
 
-@pytest.mark.extended
 def test_a_campaign_gets_its_groundwork_and_its_retry_a_rule(fleet, repo):
     async def scenario(tools):
         job = (await tools("start", goals=["Renew"], until="git ls-files", groundwork="RUN false"))["job"]
@@ -186,7 +183,6 @@ def test_the_notes_of_a_launch_come_with_the_first_result_of_wait(fleet, repo, t
     assert with_tools(make_server(repo), scenario) == [["Job 5f0c was interrupted."], None]
 
 
-@pytest.mark.extended
 def test_a_message_that_crosses_the_end_of_its_job_gets_no_new_budget(fleet, repo, monkeypatch):
     convoy = Client(repo)
     *_, last = convoy.events(convoy.start(ASKING, budget=100))

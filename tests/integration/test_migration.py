@@ -123,7 +123,6 @@ def test_an_open_conflict_is_a_draft_and_its_job_can_be_continued(fleet, server)
     assert fleet.audit().clean
 
 
-@pytest.mark.extended
 def test_a_killed_migration_is_completed_and_the_old_topics_stay(fleet, kafka, prefix, tmp_path):
     old, logs = values(kafka, prefix, "events", "jobs"), ("proposals", "jobs", "results")
     log = tmp_path / "log"
@@ -137,7 +136,6 @@ def test_a_killed_migration_is_completed_and_the_old_topics_stay(fleet, kafka, p
     assert values(kafka, prefix, "events", "jobs") == old
 
 
-@pytest.mark.extended
 def test_history_is_kept_without_its_repository(fleet, prefix):
     fleet.convoy("migrate").good()
     shutil.rmtree(RECORDING.repository)
@@ -149,7 +147,6 @@ def test_history_is_kept_without_its_repository(fleet, prefix):
     assert ask(fleet, "why", "merged.py:1", "--workspace", WORKSPACE)["change"]["role"] == "left"
 
 
-@pytest.mark.extended
 def test_an_unknown_record_behind_an_open_transaction_is_reported(fleet, kafka, prefix):
     unknown, client = b"\xc3\x01unknown!", {"bootstrap.servers": kafka}
     killed = Producer({**client, "transactional.id": prefix, "transaction.timeout.ms": 10_000})

@@ -18,7 +18,6 @@ import pytest
 
 from codeconvoy.schemas.events import ReviewSubmitted, TestExecuted
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
-from tests.support.extended import sampled
 from tests.support.models.llm_server import (
     CUT,
     DROP,
@@ -272,7 +271,7 @@ def test_a_model_is_shown_a_map_of_the_projection_s_state(running: Running, tmp_
         assert "The map shows" in prompt
 
 
-@pytest.mark.parametrize("provider", sampled(PROVIDERS, 1))
+@pytest.mark.parametrize("provider", PROVIDERS)
 def test_a_job_with_faults_drawn_from_a_seed_succeeds(
     running: Running, tmp_path: Path, provider: str
 ) -> None:

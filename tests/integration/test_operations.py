@@ -42,6 +42,8 @@ from tests.support.fakes.bus import MemoryBus
 from tests.support.samples.workspaces import edit, proposed, record
 from tests.support.waits import WAIT_SECONDS
 
+pytestmark = pytest.mark.smoke
+
 CODEC = Codec.create()
 PARTITIONS = 2
 UNKNOWN = b"\xc3\x01" + bytes(8) + b"of a later version"

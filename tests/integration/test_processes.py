@@ -165,7 +165,6 @@ def test_the_other_processes_end_at_once_when_they_are_told_to(running: Running,
     assert "has drained" in running.fleet[name].log()
 
 
-@pytest.mark.extended
 def test_a_worker_killed_in_the_middle_of_its_tasks_has_them_done_elsewhere(
     running: Running, tmp_path: Path
 ) -> None:
@@ -189,7 +188,6 @@ def is_agent(process: psutil.Process, gates: Gates, role: str) -> bool:
     return [str(gates.directory), role] == (process.info["cmdline"] or [])[2:4]
 
 
-@pytest.mark.extended
 def test_orchestrator_detector_and_projector_killed_during_a_job(running: Running, tmp_path: Path) -> None:
     fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
     for role in ROLES:
@@ -215,7 +213,6 @@ def proposed_in(fleet: ProcessFleet, repo: Path) -> set[str]:
     return {task for task, proposed in made if proposed.role in ROLES}
 
 
-@pytest.mark.extended
 def test_a_redis_that_lost_everything_is_filled_from_the_log(running: Running, tmp_path: Path) -> None:
     fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
     earlier = {job.job_id for job in fleet.ask(lambda parts: parts.jobs().jobs())}
@@ -235,7 +232,6 @@ def clerk_has_written(fleet: ProcessFleet, repo: Path) -> bool:
     return sum(len(fleet.edits(repo.parent.name, path)) for path in PATHS) == len(PATHS)
 
 
-@pytest.mark.extended
 def test_a_paused_process_goes_on_where_it_stood(running: Running, tmp_path: Path) -> None:
     fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
     gates.hold("clerk")

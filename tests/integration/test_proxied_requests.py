@@ -21,6 +21,8 @@ from tests.support.models.llm_shapes import Said, encoded, events, whole
 from tests.support.models.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
 from tests.support.waits import WAIT_SECONDS
 
+pytestmark = pytest.mark.smoke
+
 COST = (60 * 3 + 40 * 3 + 7 * 15) / 1e6
 """Of a reply, in dollars: the server's prices know no discount for cached tokens."""
 

@@ -265,7 +265,6 @@ def test_unfinished_work_is_a_draft_that_closes_only_what_has_landed(world, proj
     assert "was closed" in later["start"] and later["commits"] == 1 and len(project.pulls()) == 2
 
 
-@pytest.mark.extended
 def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, project):
     def push_to_main(old, new):
         text = (project.clone / "list.txt").read_text().replace(f"{old}\n", f"{new}\n")

@@ -77,6 +77,7 @@ def keys(values):
     return {re.sub(r"\[\d+\]", "[]", path) for path in values}
 
 
+@pytest.mark.smoke
 def test_the_logs_alone_give_the_same_answers(fleet, recording):
     fleet.share(*FOLDS)
     assert_same_answers(fleet, recording, f"{VARIES}|{ONLY_IN_REDIS}")

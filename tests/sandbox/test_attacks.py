@@ -17,6 +17,8 @@ from tests.sandbox.canaries import plant
 from tests.support.samples.directories import copy_of
 from tests.support.worlds.sandboxed import run_sandboxed
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture(scope="module")
 def facts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, object]]:

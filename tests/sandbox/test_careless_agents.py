@@ -7,6 +7,8 @@ import pytest
 from tests.support.agents.careless_agents import Story
 from tests.support.extended import sampled
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.mark.parametrize("seed", sampled(range(20, 40), 4))
 def test_every_line_that_git_keeps_is_on_the_branch_or_was_shown(tmp_path, seed):

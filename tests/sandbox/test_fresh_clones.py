@@ -17,6 +17,8 @@ from tests.support.samples.git_repos import git, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.preparing import Project
 
+pytestmark = pytest.mark.smoke
+
 FILES = {"old.txt": b"old\n", "new.txt": b"new\n"}
 PREPARE = "pwd > installed"
 
@@ -75,7 +77,6 @@ def test_a_test_that_is_named_after_a_path_keeps_its_name(project: Project) -> N
 
 
 @pytest.mark.go
-@pytest.mark.extended
 def test_a_run_from_scratch_compiles_the_project_but_not_the_standard_library(tmp_path: Path) -> None:
     source = b'package shop\n\nimport "strings"\n\nvar Name = strings.ToUpper("shop")\n'
     project = Project(tmp_path, {"go.mod": b"module example.invalid/shop\n", "shop.go": source})

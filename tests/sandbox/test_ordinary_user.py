@@ -33,7 +33,6 @@ def test_the_ordinary_user_has_no_privileges():
     assert "\nCapEff:\t0000000000000000\n" in status
 
 
-@pytest.mark.extended
 def test_the_sandbox_holds_for_an_ordinary_user_too():
     names = (
         "test_attacks.py",
@@ -68,7 +67,6 @@ def test_the_git_configuration_may_be_unreadable() -> None:
     assert "a.py" in done.stdout
 
 
-@pytest.mark.extended
 def test_a_worker_needs_no_capabilities():
     without = ["setpriv", "--bounding-set=-all,+setfcap"] if IS_ROOT else []
     assert_pass(without, ["test_preparation.py", "test_toolchains.py"], "-k", "its_own or hosts_proc")

@@ -98,9 +98,8 @@ def cases(kind):
     projects = {"pytest": (PYTEST, []), "vitest": (VITEST, [pytest.mark.node]), "go": (GO, [pytest.mark.go])}
     variants = []
     for runner, (project, needs) in projects.items():
-        for index, (name, case) in enumerate(getattr(project, kind).items()):
-            marks = needs if index < 3 else [*needs, pytest.mark.extended]
-            variants.append(pytest.param(project, *case, id=f"{runner}: {name}", marks=marks))
+        for name, case in getattr(project, kind).items():
+            variants.append(pytest.param(project, *case, id=f"{runner}: {name}", marks=needs))
     return variants
 
 

@@ -40,7 +40,7 @@ VerdictOf = Callable[[str, int], Verdict]
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(ENGINE_SEEDS), 100))
+@pytest.mark.parametrize("seed", sampled(seeds(ENGINE_SEEDS), 40))
 @pytest.mark.parametrize("world", ["engines"])
 def test_engines(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
@@ -48,7 +48,7 @@ def test_engines(world: str, seed: int, verdict_of: VerdictOf) -> None:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(FLEET_SEEDS), 15))
+@pytest.mark.parametrize("seed", sampled(seeds(FLEET_SEEDS), 5))
 @pytest.mark.parametrize("world", ["fleet"])
 def test_fleet(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
@@ -56,7 +56,7 @@ def test_fleet(world: str, seed: int, verdict_of: VerdictOf) -> None:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(GATE_SEEDS), 10))
+@pytest.mark.parametrize("seed", sampled(seeds(GATE_SEEDS), 3))
 @pytest.mark.parametrize("world", ["gate"])
 def test_gate(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
@@ -64,14 +64,15 @@ def test_gate(world: str, seed: int, verdict_of: VerdictOf) -> None:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(REVIEW_SEEDS), 10))
+@pytest.mark.parametrize("seed", sampled(seeds(REVIEW_SEEDS), 3))
 @pytest.mark.parametrize("world", ["reviews"])
 def test_reviews(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
     assert not verdict.problems, verdict.report()
 
 
-@pytest.mark.parametrize("world", sampled(STRIKES, 1))
+@pytest.mark.extended
+@pytest.mark.parametrize("world", STRIKES)
 def test_a_strike_at_every_point(world: str, pool: ProcessPoolExecutor) -> None:
     """Right before and right after whatever a process does to the world."""
     points = simulate(world, 0).points

@@ -81,6 +81,7 @@ def waiting(tmp_path):
             process.kill()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_ends_the_suites_and_the_servers_in_order(tmp_path, waiting, number):
     runner = waiting(RUN, WAITS)
@@ -92,6 +93,7 @@ def test_a_signal_ends_the_suites_and_the_servers_in_order(tmp_path, waiting, nu
     assert not psutil.pid_exists(int(only.stem))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("first", "status", "words"),
     [

@@ -47,6 +47,7 @@ def summary(tmp_path, monkeypatch):
     return summarize
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [(), ("-n", "2")])
 def test_the_tests_that_were_left_out_are_named_with_their_target(summary, options):
     assert summary("quick", options=options)[-4:] == [

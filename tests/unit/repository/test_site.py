@@ -20,6 +20,7 @@ def site(tmp_path_factory):
     return directory
 
 
+@pytest.mark.extended
 def test_the_search_index_has_every_command_with_its_options(site):
     sections = json.loads((site / "search" / "search_index.json").read_text())["docs"]
     texts = {section["location"]: section["text"] for section in sections}

@@ -20,6 +20,7 @@ CODEC = Codec.create()
 EXAMPLES = [(type(record), CODEC.encode(record)) for _, record in examples()]
 
 
+@pytest.mark.extended
 @given(st.one_of(records(ProposalRecord), records(StoredResult)))
 @settings(max_examples=300)
 def test_proposals_and_results_come_back(record: Record) -> None:
@@ -32,12 +33,14 @@ def test_events_come_back(record: Event) -> None:
     assert CODEC.decode(CODEC.encode(record), Event) == record
 
 
+@pytest.mark.extended
 @given(records(JobFact))
 @settings(max_examples=300)
 def test_facts_come_back(record: JobFact) -> None:
     assert CODEC.decode(CODEC.encode(record), JobFact) == record
 
 
+@pytest.mark.extended
 @given(records(Task))
 @settings(max_examples=200)
 def test_tasks_come_back(record: Task) -> None:

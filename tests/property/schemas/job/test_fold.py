@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -360,6 +361,7 @@ def _steer(job: JobSpec, seed: int, steps: int) -> SteeredJobWorld:
     return world
 
 
+@pytest.mark.extended
 @settings(max_examples=150)
 @given(specs(), SEEDS, st.integers(0, 150))
 def test_a_steered_job_ends_and_never_succeeds_without_a_stopped_task(

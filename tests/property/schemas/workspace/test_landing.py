@@ -20,6 +20,7 @@ from tests.support.samples.workspaces import ProposalLog, edit, live_names, name
 from tests.support.seeds import seeds
 
 
+@pytest.mark.extended
 @given(logs())
 def test_changes_are_numbered_without_gaps_and_land_whole(log: ProposalLog) -> None:
     holds = {
@@ -60,6 +61,7 @@ def is_last_result(added: ProposalRecord) -> bool:
     return isinstance(payload, Proposed) and not payload.edits and isinstance(payload.result, Checked)
 
 
+@pytest.mark.extended
 @given(logs())
 def test_a_round_has_one_answer_and_nothing_lands_after_its_job_has_ended(log: ProposalLog) -> None:
     answers: dict[tuple[str, int], object] = {}

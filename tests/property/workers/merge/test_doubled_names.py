@@ -55,6 +55,7 @@ def check(path: str, one: str, other: str) -> None:
             assert text == before + first + between + second + after
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("path", FORMS)
 @settings(max_examples=8)
 @given(one=names, other=names)

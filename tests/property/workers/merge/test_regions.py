@@ -4,6 +4,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import pytest
 from hypothesis import HealthCheck, assume, given, reject, settings
 from hypothesis import strategies as st
 
@@ -54,6 +55,7 @@ def test_no_answer_changes_a_line_outside_of_the_regions(
     assert rest[len(rest) - len(last) :] == last
 
 
+@pytest.mark.extended
 @slow
 @given(merges(), st.data())
 def test_a_changed_line_outside_of_the_regions_is_noticed(
@@ -71,6 +73,7 @@ def test_a_changed_line_outside_of_the_regions_is_noticed(
     assert merge.strays(content)
 
 
+@pytest.mark.extended
 @slow
 @given(merges())
 def test_one_side_in_all_regions_is_what_git_makes_of_favouring_it(

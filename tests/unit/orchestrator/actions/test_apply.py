@@ -108,6 +108,7 @@ def test_a_job_is_applied_once_from_a_subdirectory_beside_uncommitted_work(jobs,
     assert "starts" in run(jobs, "c.txt", "3\n").imported.start  # the next job knows that it was applied
 
 
+@pytest.mark.extended
 @BOTH_WAYS
 @pytest.mark.parametrize(
     ("written", "mine", "is_staged"),
@@ -190,6 +191,7 @@ def test_conflicts_are_left_as_git_leaves_them(jobs, squash):
     assert applied(jobs, job).outcome is ApplyOutcome.ALREADY_APPLIED
 
 
+@pytest.mark.extended
 @BOTH_WAYS
 def test_jobs_that_share_a_workspace_are_shown_and_applied_apart(jobs, squash):
     repo, first, second = jobs.repo, run(jobs, "a.txt", "1\n"), run(jobs, "a.txt", "2\n")
@@ -236,6 +238,7 @@ def test_a_partial_job_is_applied_with_a_note_and_its_retry_belongs_to_it(jobs):
     assert texts_of(jobs.repo, "main") == {**FILES, "a.txt": "1\n", "c.txt": "3\n"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("what", ["deleted", "reset", "extended", "reworded"])
 def test_a_branch_that_a_person_has_changed(jobs, what):
     repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
@@ -306,6 +309,7 @@ def test_a_job_counts_as_undone_only_if_none_of_its_files_is_left(jobs):
     assert (partly.status, partly.paths, partly.left) == ("partly undone", ["a.txt"], ["b.txt"])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("where", ["repository", "clone", "elsewhere"])
 def test_diff_names_every_file_that_apply_then_changes(jobs, tmp_path, where):
     repo = jobs.repo
@@ -363,6 +367,7 @@ def test_nothing_is_applied_if_head_has_moved_since_the_question(jobs):
         pending.apply()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_later_job", [False, True])
 @pytest.mark.parametrize("by", ["take_out", "apply"])
 @pytest.mark.parametrize("how", ["merge", "squash", "by hand", "alone"])
@@ -452,6 +457,7 @@ def test_an_undo_names_the_job_that_was_applied_with_it_and_stays(jobs):
     assert "convoy undo" not in jobs.wait(undo(jobs.fleet, job, ())).summary
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("text", "is_follow_up"), [("9\n", True), ("one\n", True), ("one\n", False)])
 def test_a_goal_is_undone_after_a_later_edit_of_it_was(jobs, text, is_follow_up):
     job = goals(jobs, ("a.txt", "1\n"))
@@ -524,6 +530,7 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
     assert any(f"{job.job_id}  undone" in line for line in why_lines(causes))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("typed", "gets"),
     [("what\nj\n", {"c.txt"}), ("a\n", {"b.txt", "c.txt"}), ("\n", set()), (None, {"b.txt", "c.txt"})],

@@ -47,6 +47,7 @@ def sent(configured, model="claude-haiku-4-5@1", headers=None):
     return asyncio.run(anext(ServerAuth(access, "server").async_auth_flow(asked)))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("cloud", ["bedrock", "mantle", "vertex", "foundry", "gateway"])
 def test_a_model_role_outlives_its_token(configure, tmp_path, cloud):
     model = ARN if cloud == "bedrock" else "claude-haiku-4-5@20251001"

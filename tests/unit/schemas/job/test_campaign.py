@@ -104,6 +104,7 @@ def test_a_problem_that_another_task_has_fixed_is_not_handed_out():
     assert world.state.campaign.started == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(8))
 def test_whatever_agents_do_no_problem_is_shared_or_lost_and_the_job_ends(seed):
     chance = random.Random(seed)
@@ -195,6 +196,7 @@ def test_changes_that_only_swap_one_problem_for_another_come_to_an_end():
     world.ended(JobStatus.PARTIAL, "made no progress")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("revealed", [20, 30])
 def test_a_long_run_of_fixes_that_reveal_as_many_problems_or_more_ends_at_zero(revealed):
     world = CampaignWorld(problems_in(40, 20), parallel=1)
@@ -388,6 +390,7 @@ def test_a_pilot_that_leaves_nothing_waits_for_nobody():
     world.ended(JobStatus.SUCCEEDED)
 
 
+@pytest.mark.extended
 def test_what_a_fact_stores_does_not_grow_with_the_finished_tasks(monkeypatch):
     monkeypatch.setattr("codeconvoy.schemas.job.campaign.tasks.REMEMBERED_LISTS", 5)
     world, sizes = CampaignWorld(problems_in(130, 20), parallel=2), []

@@ -72,6 +72,7 @@ def simulate(costs, usd, parallel, rng):
     return len(goals_with(world, TaskStatus.DONE)), has_waited
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 @pytest.mark.parametrize("distribution", DISTRIBUTIONS)
 @pytest.mark.parametrize(("mean", "usd"), [(0.5, 6), (1.7, 20), (4, 20), (3, 65), (8, 100)])

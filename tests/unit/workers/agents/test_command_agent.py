@@ -149,6 +149,7 @@ def test_a_merger_is_told_the_regions_and_answers_them_in_any_form() -> None:
         assert isinstance(answer, Edits) and answer.files == (FileEdit("a.py", MERGED),)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("said", "reason"),
     [

@@ -73,6 +73,7 @@ def test_a_checkpoint_is_stored_early_on_request_and_a_failure_is_not_confirmed(
     assert not asyncio.run(checkpoints.store_if_due(collect, True))
 
 
+@pytest.mark.extended
 def test_the_log_grows_with_the_work(monkeypatch):
     monkeypatch.setattr(draft_parts, "PART_BYTES", 15_000)
     log, noise = ResultsLog(), random.Random(1).randbytes

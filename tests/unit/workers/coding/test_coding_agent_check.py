@@ -22,6 +22,7 @@ PREPARE = "grep -v missing package.json && mkdir deps && cp package.json deps"
 CHECK = "grep -q one deps/package.json && grep 1 a.py"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("edits", "check", "failure"),
     [

@@ -115,6 +115,7 @@ def test_the_user_s_ssh_command_is_used_and_not_that_of_a_repository(tmp_path, u
     assert [path.name for path in tmp_path.glob("bin/*.ran")] == ["users.ran"]
 
 
+@pytest.mark.extended
 def test_a_branch_that_was_deleted_on_the_remote_is_discarded(remote, url, jobs):
     first, _ = jobs.run("bad", repository=url)
     assert jobs.run("worse", repository=url, ref="main")[0] == first

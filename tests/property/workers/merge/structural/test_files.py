@@ -52,6 +52,7 @@ def rewritten_elsewhere(base, side):
     return {name for name in old if side[name] != base[name]} if old != sorted(old) else set()
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 @pytest.mark.parametrize(("path", "frame", "member", "separator"), LISTS, ids=[row[0] for row in LISTS])
 def test_nothing_is_lost_doubled_or_brought_back(path, frame, member, separator):

@@ -173,6 +173,7 @@ def test_a_job_starts_from_the_ref_and_the_pending_work(tmp_path, seed):
         History(seed, jobs).play()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_pruned", sampled([False, True], 1))
 @pytest.mark.parametrize(
     "action", ["amend", "reset", "merge", "squash", "rebase_into_ref", "amend_result", "rebase_result"]

@@ -80,6 +80,7 @@ def calls(machine, command):
     return [one for one in map(json.loads, (machine / "calls").read_text().splitlines()) if one[0] == command]
 
 
+@pytest.mark.extended
 def test_commands_share_a_container_until_it_is_stopped(machine):
     for key in ("sk-first", "sk-second"):
         stdout, _, status = run(machine, "run", "--goal=$(id) 'x'", ANTHROPIC_API_KEY=key)
@@ -96,6 +97,7 @@ def test_commands_share_a_container_until_it_is_stopped(machine):
     assert not (machine / "container").exists()
 
 
+@pytest.mark.extended
 def test_the_next_container_has_the_version_of_the_users_agent(machine):
     (machine / "claude").write_text('#!/bin/sh\necho "$VERSION (Claude Code)"\n')
     (machine / "claude").chmod(0o755)
@@ -107,6 +109,7 @@ def test_the_next_container_has_the_version_of_the_users_agent(machine):
     assert "claude-code@2.1.2\n" in (machine / "agents").read_text()
 
 
+@pytest.mark.extended
 def test_a_signal_reaches_the_command(machine):
     process = start(machine, "watch")
     assert process.stdout.readline().startswith("watch|")
@@ -114,6 +117,7 @@ def test_a_signal_reaches_the_command(machine):
     assert (process.communicate(timeout=WAIT_SECONDS)[0], process.returncode) == ("cancelled\n", 130)
 
 
+@pytest.mark.extended
 def test_a_command_does_not_outlive_a_killed_launcher(machine):
     process = start(machine, "watch")
     assert process.stdout.readline().startswith("watch|")
@@ -121,6 +125,7 @@ def test_a_command_does_not_outlive_a_killed_launcher(machine):
     assert process.communicate(timeout=WAIT_SECONDS)[0] == "cancelled\n"
 
 
+@pytest.mark.extended
 def test_nohup_keeps_a_closed_terminal_from_the_command(machine):
     process = start(machine, "watch", before=["nohup"])
     assert process.stdout.readline().startswith("watch|")
@@ -130,6 +135,7 @@ def test_nohup_keeps_a_closed_terminal_from_the_command(machine):
     assert "kill -1 " not in (machine / "calls").read_text()
 
 
+@pytest.mark.extended
 def test_two_commands_at_once_build_and_start_once(machine):
     os.mkfifo(machine / "gate")
     first = start(machine, "jobs")
@@ -141,6 +147,7 @@ def test_two_commands_at_once_build_and_start_once(machine):
     assert len(calls(machine, "build")) == len(calls(machine, "run")) == 1
 
 
+@pytest.mark.extended
 def test_paths_are_resolved_and_must_be_in_the_repository(machine):
     (machine / "link").symlink_to("my shop")
     for job in (machine / "job.yaml", machine / "my shop/job.yaml"):
@@ -151,11 +158,13 @@ def test_paths_are_resolved_and_must_be_in_the_repository(machine):
     assert run(machine, "run", f"{machine}/link/job.yaml")[0].startswith(f"run|{machine}/my shop/job.yaml|")
 
 
+@pytest.mark.extended
 def test_a_user_who_signs_is_warned(machine):
     (machine / ".gitconfig").write_text("[commit]\ngpgSign\n")
     assert "not signed" in run(machine, "run", "Sort")[1]
 
 
+@pytest.mark.extended
 def test_a_small_vm_is_named_with_the_command_that_enlarges_it(machine):
     stderr = run(machine, "run", "Sort", MEMORY=str(2 * 2**30))[1]
     assert "only 2.0 GB" in stderr and "podman machine set --memory" in stderr

@@ -8,6 +8,7 @@ import pytest
 AGENTS = "codeconvoy.workers.roles.factory"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("command", "unused"),
     [

@@ -46,12 +46,14 @@ def convoy(system, directory, *arguments):
     )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("system", ["darwin", "win32"])
 def test_every_command_loads(system, tmp_path):
     done = convoy(system, tmp_path, "help", "all")
     assert done.returncode == 0 and "submit" in done.stdout, done.stderr
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("system", "arguments"),
     [

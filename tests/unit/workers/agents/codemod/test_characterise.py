@@ -129,6 +129,7 @@ def test_green_on_what_they_were_made_from(tmp_path: Path) -> None:
     assert verdict(tmp_path, MODULE) == ""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("old", "new"),
     [
@@ -183,6 +184,7 @@ def test_green_on_what_others_can_not_see(tmp_path: Path, old: str, new: str) ->
     assert verdict(tmp_path, MODULE.replace(old, new, 1)) == ""
 
 
+@pytest.mark.extended
 def test_they_run_under_pytest_and_as_a_program_too(tmp_path: Path) -> None:
     test_path = write_tests(tmp_path, "mod.py", MODULE)
     assert (

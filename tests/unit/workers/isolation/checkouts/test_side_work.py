@@ -17,6 +17,7 @@ def side_work(checkout):
     return asyncio.run(find_side_work(checkout, collect(checkout).edits))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("script", "found"),
     [

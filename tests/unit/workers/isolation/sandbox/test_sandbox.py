@@ -201,6 +201,7 @@ def test_files_in_memory_are_bounded_too(checkout: Path) -> None:
     assert run("head -c 200000000 /dev/zero > /tmp/big && echo got it", checkout, limits).exit_code != 0
 
 
+@pytest.mark.extended
 def test_file_size_and_cpu_time_are_bounded(checkout: Path, either: str) -> None:
     outcome = run("head -c 3000000 /dev/zero > big; stat -c %s big", checkout, Limits(file_bytes=1000_000))
     assert "1000000" in outcome.output
@@ -254,6 +255,7 @@ def test_cancelling_kills_all_descendants(checkout: Path, either: str) -> None:
     assert gone(marker)
 
 
+@pytest.mark.extended
 def test_a_killed_worker_takes_its_command_along(checkout: Path, either: str) -> None:
     marker = f"4567.{os.getpid()}{either == 'bubblewrap':d}"
     missing = "sandbox.bubblewrap = missing" if either == "unsandboxed" else ""

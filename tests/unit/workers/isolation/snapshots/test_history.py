@@ -43,6 +43,7 @@ SOURCES = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("script", "ref"), SOURCES.values(), ids=SOURCES)
 def test_a_checkout_has_what_a_clone_of_its_ref_has_and_no_more(repo, tmp_path, script, ref):
     shell(repo, script)
@@ -119,6 +120,7 @@ def test_existing_objects_are_not_written_again(repo, tmp_path):
     assert len(list(Path(*second.shared).glob("*/objects/??/*"))) == 5  # tag, commit, two trees and blob
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("days", "room", "stays"), [(0, 0, True), (2, 0, False), (2, 10**6, True), (15, 10**6, False)]
 )

@@ -70,6 +70,7 @@ def test_a_staged_commit_of_a_submodule_is_named(repo, tmp_path):
     assert "1" * 40 in collect(checkout).left_out["libs/lib"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "script",
     [

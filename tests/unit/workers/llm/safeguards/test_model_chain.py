@@ -76,6 +76,7 @@ FLEET = 200
 """Workers."""
 
 
+@pytest.mark.extended
 def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
     async def go() -> None:
         begins, ends = OUTAGE
@@ -411,6 +412,7 @@ def counted(registry: CollectorRegistry, how: str) -> float:
     return registry.get_sample_value("convoy_recorded_replies_total", {"how": how}) or 0.0
 
 
+@pytest.mark.extended
 def test_two_hundred_identical_prompts_make_one_call() -> None:
     async def go() -> None:
         server, store = Server(seconds=50.0), MemoryReplies()

@@ -107,6 +107,7 @@ def work(ask, agents, seconds, seed=0):
     virtually(go)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("refusal", sampled(REFUSALS, 1))
 @pytest.mark.parametrize(("agents", "seconds"), [(1, 3_000), (4, 1_000), (30, 200)])
 def test_a_fleet_gets_nine_tenths_of_its_replies_if_a_fifth_of_all_requests_is_refused(

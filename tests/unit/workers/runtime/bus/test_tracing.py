@@ -259,6 +259,7 @@ def test_nothing_is_in_the_headers_of_a_fleet_that_does_not_trace(tmp_path: Path
     assert {name for record in asyncio.run(run()) for name in record.headers} == set()
 
 
+@pytest.mark.extended
 def test_the_sdk_is_not_loaded_where_nothing_is_traced() -> None:
     # Redis' client looks for the SDK's metrics by itself, and takes it well when there are none.
     script = (

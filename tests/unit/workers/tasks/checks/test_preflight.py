@@ -32,6 +32,7 @@ def preflight(tmp_path, check, prepare="", directory="", seconds=60, report=""):
     return asyncio.run(run_preflight(commands, local_tree(settings, str(repo), "HEAD"), seconds))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("check", "cause", "remedy"),
     [

@@ -225,6 +225,7 @@ def test_cancelling_ends_the_wait_for_a_checked_out_branch_and_keeps_the_work(re
     assert pending(repo, jobs.run("three")[0]) == ["one", "three", "two"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("commands", "is_clean"),
     [

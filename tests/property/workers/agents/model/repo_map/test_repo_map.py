@@ -2,6 +2,7 @@
 
 import random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -51,6 +52,7 @@ def test_a_map_is_within_its_limit_and_every_file_is_counted_once(
     assert min(shown.defined, shown.listed, shown.left_out - 7) >= 0
 
 
+@pytest.mark.extended
 @given(repositories, goals, st.randoms(use_true_random=False))
 def test_a_map_does_not_depend_on_the_order_of_files(
     files: dict[str, bytes], goal: str, chance: random.Random

@@ -10,7 +10,9 @@ from codeconvoy.orchestrator.actions import retry as retrying
 from codeconvoy.orchestrator.actions.retry import plan_retry, retry_task
 from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.inbox import Inbox, read_inbox, read_inboxes, read_result_changes
+from codeconvoy.orchestrator.views.job_report import report_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
 from codeconvoy.schemas.errors import AgentError
@@ -160,3 +162,18 @@ def test_dropping_a_stopped_follow_up_spares_the_earlier_work_of_its_goal(jobs):
     assert inbox_of(jobs).progress == "3 of 3 ready"
     assert inbox_of(jobs).next_command == "convoy apply"
     assert git(jobs.repo, "show", f"{job.published.branch}:a.txt") == "new"
+
+
+def test_mcp_shows_the_same_result_and_stops_advising_an_apply(jobs):
+    results = ToolResults(str)
+    branch, _ = jobs.run("a.txt", "1\n")
+    listed = results.jobs([], [], 0, inbox_of(jobs))
+    assert listed["next_command"] == "convoy apply"
+    assert listed["data"]["result"]["count"] == "1 of 1 ready"
+    git(jobs.repo, "merge", branch)
+    inbox = inbox_of(jobs)
+    shown = results.job(report_of(inbox.views[0], 0), inbox=inbox)
+    assert "convoy apply" not in shown["next"]
+    assert [(goal["state"], goal["now"]) for goal in shown["data"]["goals"]] == [
+        ("landed, 1 file", "applied")
+    ]

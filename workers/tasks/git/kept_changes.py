@@ -148,7 +148,7 @@ def _kept(source: Source, view: WorkspaceView, lineage: Lineage) -> list[KeptCha
     tip = branch_tip(source, view.base.branch)
     applied = _applied(source, view, lineage)
     last = len(changes)
-    if published is not None and published.change:
+    if published is not None:
         if tip is None and not applied.issuperset(range(1, published.change + 1)):
             return None
         red_tip = branch_tip(source, published.red_branch) if published.red_branch else None

@@ -253,7 +253,7 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
 
 def _fail_without_blame(step: Step, state: TaskState, reason: str) -> None:
     """End a job of which nothing can land. Its agents are stopped, and their drafts stay."""
-    step.move(state, TaskEvent.CANCELLED, reason=reason)
+    step.move(state, TaskEvent.CANCELLED, reason=reason, troubles=())
     give_up(step, JobStatus.FAILED, reason)
 
 

@@ -119,7 +119,8 @@ def _land_on_red(evidence: Evidence, run: CheckRun, move: Move) -> Move:
     """Make a move that relies on a red head, if the head still fails in the same way after a run."""
     *_, before, latest = failures = latest_failures(evidence.verdicts(0))
     is_steady = _failure_of(before) == _failure_of(latest) or len(failures) >= FLAKY_FAILURES
-    return move if is_steady and latest.order > run.order else _RUN_HEAD
+    is_later = latest.order > run.order or latest is run  # a prefix may have exactly the head's files
+    return move if is_steady and is_later else _RUN_HEAD
 
 
 def _failure_of(run: CheckRun) -> object:

@@ -339,6 +339,15 @@ def test_three_agents_mend_three_failing_tests(has_report: bool) -> None:
     assert (world.state.green, world.state.red) == (3, None)
 
 
+@pytest.mark.parametrize("has_report", [False, True])
+def test_a_change_that_a_red_head_has_already_leaves_the_queue(has_report: bool) -> None:
+    world = GateWorld({"old": b"broken"}, has_report=has_report)
+    world.queue("late", {"new": b"fine"})
+    world.propose({"new": b"fine"}, "person")
+    world.drain()
+    assert world.answer("late").kind is AnswerKind.LANDED
+
+
 def test_a_merge_that_needs_a_check_never_lands_without_one() -> None:
     world = fill(GateWorld({"old": b"broken"}), 1)
     world.queue("risky", {"b": b""}, rules=tuple(MergeRule))

@@ -61,8 +61,8 @@ agents: $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Cop
 SOAK = $(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
 soak: $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1 OWN_FLEET=1)
 	@$(INSTALL) bwrap $(if $(SCALING),npm)
-	$(if $(OWN_FLEET),,$(SOAK) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling))
-	$(if $(BROKERS)$(SCALING),,$(SOAK) --own-fleet)
+	$(SOAK) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling) $(if $(OWN_FLEET),--own-fleet)
+	$(if $(BROKERS)$(SCALING)$(OWN_FLEET),,$(SOAK) --own-fleet)
 
 bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its baseline (FIGURES="start landing" for some)
 	@mkdir -p build

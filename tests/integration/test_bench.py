@@ -12,8 +12,9 @@ from tests.bench.real_projects import PROJECTS
 from tests.support.waits import WAIT_SECONDS
 
 _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv}
-NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in PROJECTS]
-"""The real projects need their registries, and have no smaller size."""
+_LEFT_OUT = {*PROJECTS, "gate-one", "gate-no-report"}
+"""The real projects need their registries. The two others run the code of `gate-sound` and `gate-red`."""
+NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in _LEFT_OUT]
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -5,7 +5,6 @@ things up. Every job ends with a status, and a wrong edit is never applied.
 import json
 import os
 import re
-import shutil
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -203,7 +202,7 @@ def test_models_behind_all_three_apis_do_a_job(running: Running, tmp_path: Path)
         assert [e.causes for e in events if isinstance(e.payload, ReviewSubmitted)] == [(edit.event_id,)]
     test = running.fleet.events(tmp_path.name, "tests/convoy/test_chat.py")
     runs = [event.payload for event in test if isinstance(event.payload, TestExecuted)]
-    assert [run.outcome for run in runs] == ["passed" if shutil.which("bwrap") else "not_executed"]
+    assert [run.outcome for run in runs] == ["passed"]
 
 
 def test_errors_of_the_provider_are_tried_again(running: Running, tmp_path: Path) -> None:

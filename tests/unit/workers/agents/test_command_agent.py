@@ -338,11 +338,13 @@ def test_cancelling_kills_the_program_and_what_it_started(tmp_path: Path) -> Non
 def test_the_deadline_kills_it_too(tmp_path: Path) -> None:
     path = tmp_path / "pids"
     code = SPAWNS.format(path=str(path)) + "time.sleep(600)\n"
-    with pytest.raises(AgentError, match="within the task's 1 s"):
-        work(code, contexts.edit(deadline_seconds=1))
-    if path.exists():  # A slow machine may not have come so far: then there is nothing to kill.
-        for pid in started(path):
-            wait_until_gone(pid)
+    for seconds in (1, 5, 30):  # on a busy machine, the first deadline may pass before anything is spawned
+        with pytest.raises(AgentError, match=f"within the task's {seconds} s"):
+            work(code, contexts.edit(deadline_seconds=seconds))
+        if path.exists():
+            break
+    for pid in started(path):
+        wait_until_gone(pid)
 
 
 def test_what_it_leaves_behind_neither_delays_the_answer_nor_lives_on(tmp_path: Path) -> None:

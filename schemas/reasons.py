@@ -173,7 +173,7 @@ def as_feedback(reason: Reason) -> str:
         case TakenOver():
             return str(TakenOver(reason.failed_role, as_feedback(reason.reason)))
         case BranchMoved():
-            return f"{reason.commits}\n\nOn top of these commits: {as_feedback(reason.reason)}"
+            return f"{reason.commits}\n\nYour change does not fit them yet: {as_feedback(reason.reason)}"
         case _:
             return str(reason)
 

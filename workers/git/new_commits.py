@@ -33,7 +33,7 @@ def describe_new_commits(
         return f"{request} It was reset to {tip[:12]}, so it lacks commits that your work builds on."
     entries = [_entry(commit, edited) for commit, edited in edits[:_SHOWN]]
     more = ["… and more: see `git log`"] if edits[_SHOWN:] else []
-    return "\n".join((f"{request} Its new commits:", *entries, *more))
+    return "\n".join((f"{request} Your copy now has these commits:", *entries, *more))
 
 
 def _entry(commit: pygit2.Commit, paths: Collection[str]) -> str:

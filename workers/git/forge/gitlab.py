@@ -89,6 +89,8 @@ class _MergeRequest(_Post):
     head_pipeline: PipelineJson | msgspec.UnsetType | None = msgspec.UNSET
     """Left out if the token may not read pipelines."""
     has_conflicts: bool = False
+    detailed_merge_status: str | None = None
+    """`need_rebase` if the target branch requires its newest commits."""
 
     def convert(self) -> PullRequest:
         return PullRequest(
@@ -100,7 +102,7 @@ class _MergeRequest(_Post):
             is_draft=self.draft,
             author=self.login,
             commit=self.sha or "",
-            needs_update=self.has_conflicts,
+            needs_update=self.has_conflicts or self.detailed_merge_status == "need_rebase",
         )
 
 

@@ -400,3 +400,13 @@ def test_a_quoted_comment_keeps_the_html_comments_that_it_shows_as_code(stub):
     stub.comment_on_line("ann", "Please do", "a.html", 3, in_reply_to_id=first["id"])
     [item] = feedback(stub, pull).items
     assert item.text.endswith(shown.replace("\n", "\n> "))
+
+
+@pytest.mark.parametrize(
+    ("mergeable", "state", "needs_update"),
+    [(False, "dirty", True), (True, "behind", True), (None, "unknown", False), (True, "blocked", False)],
+)
+def test_a_pull_request_needs_its_base_after_a_conflict_or_by_a_rule(stub, mergeable, state, needs_update):
+    pull = opened(stub)
+    stub.pulls[0].update(mergeable=mergeable, mergeable_state=state)
+    assert ask(stub, lambda forge: forge.pull_request(pull.number)).needs_update is needs_update

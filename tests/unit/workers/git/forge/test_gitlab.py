@@ -247,3 +247,13 @@ def test_a_bot_that_is_a_member_starts_work_only_if_it_is_named(stub):
     found = feedback(stub, pull)
     assert (found.items, found.ignored) == ([], ["comment of rabbit on a.py:2: rabbit is a bot"])
     assert len(feedback(stub, pull, "Rabbit").items) == 1
+
+
+@pytest.mark.parametrize(
+    ("has_conflicts", "status", "needs_update"),
+    [(True, "draft_status", True), (False, "need_rebase", True), (False, "checking", False)],
+)
+def test_a_request_needs_its_target_after_a_conflict_or_by_a_rule(stub, has_conflicts, status, needs_update):
+    pull = opened(stub)
+    stub.merge_requests[0].update(has_conflicts=has_conflicts, detailed_merge_status=status)
+    assert ask(stub, lambda forge: forge.pull_request(pull.number)).needs_update is needs_update

@@ -22,6 +22,8 @@ from codeconvoy.schemas.tasks import CheckWork
 
 MAX_IMPORTS = 6
 """Further imports of a job. They end the chase after a branch that keeps moving."""
+_MAX_IMPORTS_BEFORE_CHASE = 2
+"""After more, commits that came during a passed check are left to `apply`. A failure needs the rest."""
 _OUTPUT_CHARS = 8_000
 
 
@@ -85,8 +87,12 @@ def merge_check_id(step: Step) -> str:
 
 def on_merge_checked(step: Step, result: Checked) -> None:
     """Have the changes carried if they fail with the user's commits. The gate then finds those at fault."""
-    may_import = step.job.ends_as is None and step.job.following.imports < MAX_IMPORTS
-    if result.executed and not result.passed and may_import:
+    following = step.job.following
+    if not result.executed or step.job.ends_as is not None:
+        return
+    if result.passed and following.imports <= _MAX_IMPORTS_BEFORE_CHASE:  # the ref may have moved meanwhile
+        step.change(following=following.updated(seen_changes=-1))
+    elif not result.passed and following.imports < MAX_IMPORTS:
         import_again(step, result.detail[-_OUTPUT_CHARS:].strip() or f"exit status {result.exit_code}")
 
 

@@ -5,12 +5,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
-from codeconvoy.schemas.job.beginning import (
-    field_of,
-    on_imported,
-    on_planned,
-    on_preflight,
-)
+from codeconvoy.schemas.job.beginning import field_of, on_imported, on_planned, on_preflight
 from codeconvoy.schemas.job.campaign.task_goal import why_unchanged
 from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
 from codeconvoy.schemas.job.carrying import hand_to_author, needs_author

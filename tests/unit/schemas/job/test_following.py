@@ -7,8 +7,8 @@ from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job.carrying import lacking_goals
 from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import TaskSpec
-from codeconvoy.schemas.results import Imported, Worked, WorkspaceChoice
-from codeconvoy.schemas.tasks import CarryWork, EditWork, ImportWork
+from codeconvoy.schemas.results import Checked, Imported, Worked, WorkspaceChoice
+from codeconvoy.schemas.tasks import CarryWork, CheckWork, EditWork, ImportWork
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
@@ -78,3 +78,14 @@ def test_a_job_leaves_its_workspace_only_when_nothing_works_there(world):
     world.answer(waiting(world)["late"], result=Worked())
     answer_import(world, change("own", 1, "a"), workspace="next")
     assert waiting(world)["own"].workspace == "next"
+
+
+def test_commits_that_come_during_a_check_are_taken_in_but_not_for_ever(world):
+    answer_import(world)
+    world.answer(world.one(EditWork)[0], result=Worked(), changed=["a"])
+    for _ in range(3):
+        world.answer(world.one(ImportWork)[0], result=Imported(commit="c", files=(), needs_check=True))
+        world.answer(
+            world.one(CheckWork)[0], result=Checked(executed=True, passed=True, exit_code=0, detail="")
+        )
+    world.ends(JobStatus.SUCCEEDED, "1 of 1")

@@ -1,6 +1,6 @@
 """Decides what is left to do of a job that has ended, as the tasks of a new job."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -36,6 +36,10 @@ class Leftovers:
     """The tasks of the workspace's changes, among them drafts that a person has rescued."""
     without_drafts: Collection[str]
     """Roles whose agents leave no drafts."""
+    jobs: Sequence[JobState] = ()
+    """All jobs of the fleet."""
+    is_outdated: bool = False
+    """The job's workspace can't take in its ref any more, so its work has to be carried, or was carried."""
 
     def plan(self) -> JobSpec:
         """Return the new job. If every task is done, that job only checks and publishes."""
@@ -72,8 +76,8 @@ class Leftovers:
         tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
         spec = with_tasks(spec, tasks, retry)
         # Landed edits can be reviewed, checked and published only in the workspace that holds them.
-        has_landed_work = not unfinished or any(task.changed for task in retried)
-        return spec if has_landed_work and not lacking_goals(job) else with_free_choice(job, spec)
+        stays = any(task.changed for task in retried) if unfinished else not self.is_outdated
+        return spec if stays and not lacking_goals(job) else with_free_choice(job, spec, self.jobs)
 
     def _is_dropped(self, unit: Unit) -> bool:
         return any(self.job.tasks[task_id].is_dropped for task_id in _first_tasks(unit))

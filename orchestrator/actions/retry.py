@@ -5,13 +5,16 @@ continues, by which its agent finds the draft and the conversation. A single tas
 continued in that job.
 """
 
+import asyncio
 from collections.abc import Sequence
+from pathlib import Path
 
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.actions.update import is_deleted
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -25,18 +28,21 @@ from codeconvoy.orchestrator.views.lookup import (
 )
 from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.commands import RetryCommand
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.needs import unmet_needs
 from codeconvoy.schemas.job.reverts import files_taken_back
-from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.stopping import author_of
 from codeconvoy.schemas.job.talk import without_answer
 from codeconvoy.schemas.job.task_commands import takes_messages
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 
 async def retry(fleet: Fleet, job_id: str, usd: float | None = None) -> Continuation:
@@ -77,7 +83,7 @@ async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Con
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
     if job.ended:
         _check_needs(job, state, jobs)
-        spec = follow_up(job, [without_answer(state)], len(continuing_jobs(jobs, [state])))
+        spec = follow_up(job, [without_answer(state)], len(continuing_jobs(jobs, [state])), jobs)
         return Continuation(
             job, state, spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
         )
@@ -111,14 +117,36 @@ def _check_needs(job: JobState, state: TaskState, jobs: Sequence[JobState]) -> N
 
 async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> JobSpec:
     """Return the job that continues an ended one, with a budget of `usd` or else the same amount again."""
-    job = _with_follow_ups(job, await fleet.jobs().jobs())
+    jobs = await fleet.jobs().jobs()
+    job = _with_follow_ups(job, jobs)
     assert job.spec is not None, "only a submitted job can be retried"
     changes = await fleet.workspaces().changes(job.spec.workspace, job.since) if job.units else ()
     without_drafts = {name for name, role in fleet.roles.items() if role.needs_path}
-    spec = Leftovers(
-        job, job.spec, files_taken_back(job), {change.task_id for change in changes}, without_drafts
-    ).plan()
+    landed = {change.task_id for change in changes}
+    is_outdated = await _is_outdated(fleet, job, jobs)
+    spec = Leftovers(job, job.spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
     return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+
+
+async def _is_outdated(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> bool:
+    """Return whether a later job has carried a job's work, or the next one will."""
+    view = await fleet.workspaces().view(job.spec.workspace) if job.spec and job.imported else None
+    if view is None:
+        return False
+    later = (other for other in jobs if other.following.wave)
+    tasks = (state.task for other in later for state in other.tasks.values())
+    if any(task.carried and task.carried.workspace == view.name != task.workspace for task in tasks):
+        return True
+    return await asyncio.to_thread(_is_rewritten, view, fleet.cache)
+
+
+def _is_rewritten(view: WorkspaceView, cache: Path) -> bool:
+    """Return whether the ref has dropped the first commit of a result that the user has kept."""
+    try:
+        source = open_source(view.base.repository, view.base.ref, cache)
+    except (BadInput, Unavailable):  # perhaps only the workers can read the repository
+        return False
+    return not contains(source.repo, source.commit, view.base.commit) and not is_deleted(view, source)
 
 
 def _with_follow_ups(job: JobState, jobs: Sequence[JobState]) -> JobState:
@@ -134,6 +162,11 @@ def _with_follow_ups(job: JobState, jobs: Sequence[JobState]) -> JobState:
                 remedy = f"Wait for it: convoy watch {later.job_id}"
                 raise BadInput("job", f"job {later.job_id} continues task {task_id}", remedy)
             own = tasks[task_id]
+            if state.task.carried and not own.task.carried:
+                # Only a finished goal is carried. If that has failed, the new job's import finds it again.
+                tasks[task_id] = replace(own, status=TaskStatus.DONE)
+                units[own.unit] = replace(units[own.unit], stage=Stage.DONE)
+                continue
             dependencies = state.dependencies.updated(needs=own.needs)
             tasks[task_id] = replace(state, name=own.name, dependencies=dependencies)
             units[own.unit] = replace(units[own.unit], stage=later.units[state.unit].stage)

@@ -154,7 +154,6 @@ def plan_follow_up(
     if len({job.spec.repository for job in sources if job.spec}) != 1:
         raise BadInput("TASK", "a follow-up needs tasks of exactly one repository", "Start one for each")
     recipients = list(states.values())
-    spec = follow_up(
-        max(sources, key=lambda job: job.submitted_at), recipients, len(continuing_jobs(jobs, recipients))
-    )
+    latest = max(sources, key=lambda job: job.submitted_at)
+    spec = follow_up(latest, recipients, len(continuing_jobs(jobs, recipients)), jobs)
     return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))

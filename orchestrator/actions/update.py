@@ -23,13 +23,15 @@ from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
-from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.git.source import Source, open_source
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 
 async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Continuation:
-    """Plan the update of the result that holds a job's work. There is no successor if it is up to date.
+    """Plan the update of the result that holds a job's work.
+
+    There is no successor if the result is up to date, or if an update of it is running.
 
     Args:
         fleet: the connected fleet.
@@ -37,7 +39,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         usd: the budget for authors whose changes no longer fit; None: that of the result's last job.
 
     Raises:
-        BadInput: the job has no result, or its repository or its ref is gone.
+        BadInput: the job has no result, its result was deleted, or its repository or its ref is gone.
     """
     jobs = await fleet.jobs().jobs()
     job = current_job(job, jobs)
@@ -49,7 +51,9 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         )
     on_result = [other for other in jobs if _has_worked_on(other, view)] or [job]
     if running := next((other for other in on_result if not other.ended), None):
-        return Continuation(running, is_ending=True)
+        # An update that is under way is joined. After a crash, that gives it workers again.
+        is_joined = running.spec is not None and running.spec.retry.is_update and running.ends_as is None
+        return Continuation(running, is_ending=not is_joined)
     latest = on_result[0]
     is_complete = not (lacking_goals(latest) or latest.following.unlisted)
     if is_complete and await asyncio.to_thread(_is_up_to_date, view, fleet.cache):
@@ -82,11 +86,15 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     link = view.published.pull_request if view.published else None
     if link is not None and link.commit:
         return replace(spec, pull_request=link.settings)
-    return with_free_choice(job, spec)
+    return with_free_choice(job, spec, jobs)
 
 
 def _is_up_to_date(view: WorkspaceView, cache: Path) -> bool:
-    """Return whether a whole result is on its branch, and was applied or has passed with the ref's tip."""
+    """Return whether a whole result is on its branch, and was applied or has passed with the ref's tip.
+
+    Raises:
+        BadInput: the user has deleted the result, so an update would succeed without its goals.
+    """
     published = view.published
     if published is None or published.change < view.changes or published.pull_request is not None:
         return False  # only the git worker reads the base of a pull request
@@ -97,9 +105,21 @@ def _is_up_to_date(view: WorkspaceView, cache: Path) -> bool:
     comparison = compare_result(source.repo, view.name, view.base.commit, tip, source.commit)
     if not comparison.pending:
         return True
+    if is_deleted(view, source):
+        reason = f"its result branch {view.base.branch} was deleted"
+        raise BadInput("job", reason, "To get it back: convoy publish JOB")
     has_passed = view.base.gate is None or view.gate.is_green_at(view.changes)
     # After a reset, the result contains the ref's tip, and also the commits that the ref has dropped.
     return has_passed and contains(source.repo, tip, source.commit) and not comparison.foreign
+
+
+def is_deleted(view: WorkspaceView, source: Source) -> bool:
+    """Return whether the user has deleted the branches on which a result was published."""
+    published = view.published
+    if published is None or not (published.change or published.red_branch):
+        return False
+    branches = filter(None, (view.base.branch, published.red_branch))
+    return all(branch_tip(source, branch) is None for branch in branches)
 
 
 async def read_earlier_authors(fleet: Fleet, job_id: str) -> set[str]:

@@ -13,6 +13,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.gate import check_feedback
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskEvent, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step
@@ -68,7 +69,7 @@ def _start(step: Step, change: CarriedChange) -> str:
         if interrupted is not None:
             work = replace(work, continues=interrupted.continues, messages=interrupted.messages)
         step.send(task_id, author.role, author.path, work, unit=unit_id, goal=author.goal)
-        step.put_task(_with_messages_read(step.tasks[task_id], change))
+        step.put_task(_for_author(step.tasks[task_id], change))
     else:
         step.send(task_id, GIT_ROLE, "", CarryWork(carried=change), unit=unit_id, goal=author.goal)
     step.put_unit(unit, stage=Stage.GENERATE, authors=(*unit.authors, task_id), tasks=(task_id,))
@@ -92,8 +93,16 @@ def _work_of_author(step: Step, change: CarriedChange) -> EditWork:
     )
 
 
-def _with_messages_read(state: TaskState, change: CarriedChange) -> TaskState:
-    return replace(state, conversation=state.conversation.updated(delivered=change.delivered))
+def _for_author(state: TaskState, change: CarriedChange) -> TaskState:
+    """Let an author go on as in its own job: it has read its messages, and may edit what it has edited."""
+    task = state.task
+    allowed = change.paths if change.job_id else ()
+    protect = tuple(glob for glob in task.terms.protect if not any(matches([glob], path) for path in allowed))
+    return replace(
+        state,
+        task=replace(task, terms=replace(task.terms, protect=protect)),
+        conversation=state.conversation.updated(delivered=change.delivered),
+    )
 
 
 def needs_author(step: Step, state: TaskState, answer: Answer) -> bool:
@@ -124,7 +133,7 @@ def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
     )
     extra_rounds = state.extra_rounds.updated(free=task.round)
     state = replace(state, task=task, extra_rounds=extra_rounds, troubles=())
-    step.send_again(_with_messages_read(state, change), BranchMoved(change.cause, reason))
+    step.send_again(_for_author(state, change), BranchMoved(change.cause, reason))
 
 
 def _open_tasks(step: Step) -> Iterator[TaskState]:

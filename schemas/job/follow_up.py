@@ -14,11 +14,13 @@ from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.tasks import EditWork, ImportWork
 
 
-def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> JobSpec:
+def follow_up(
+    job: JobState, states: Sequence[TaskState], attempt: int = 0, jobs: Sequence[JobState] = ()
+) -> JobSpec:
     """Return a job with the settings of `job` that continues these tasks, and those that they have blocked.
 
     Its key follows from the tasks, so a repeated command starts no second job. `attempt` counts earlier
-    follow-ups that could not begin.
+    follow-ups that could not begin. `jobs` are those of `with_free_choice`.
     """
     assert job.spec is not None, "a job with tasks has a spec"
     key = ids.derived("follow-up", attempt, *sorted(state.task.task_id for state in states))
@@ -53,7 +55,7 @@ def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> J
     retry = Retry(
         tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rule_texts
     )
-    return with_free_choice(job, with_tasks(job.spec, tasks, retry))
+    return with_free_choice(job, with_tasks(job.spec, tasks, retry), jobs)
 
 
 def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState]:
@@ -93,9 +95,21 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
     )
 
 
-def with_free_choice(job: JobState, spec: JobSpec) -> JobSpec:
-    """If the fleet chose a job's workspace, let it choose again: the branch may be merged or deleted."""
-    works = (state.task.work for state in job.tasks.values())
+def with_free_choice(job: JobState, spec: JobSpec, jobs: Sequence[JobState] = ()) -> JobSpec:
+    """If the fleet chose a job's workspace, let it choose again: the branch may be merged or deleted.
+
+    A retry may name the workspace of its earlier attempt, so these are looked up in `jobs`.
+    """
+    works = (state.task.work for attempt in _attempts(job, jobs) for state in attempt.tasks.values())
     if not any(isinstance(work, ImportWork) and work.chooses_workspace for work in works):
         return spec
     return replace(spec, workspace="", retry=replace(spec.retry, since=-1))
+
+
+def _attempts(job: JobState, jobs: Sequence[JobState]) -> Iterator[JobState]:
+    """Yield a job, the one that it retries, and so on."""
+    unseen = {other.job_id: other for other in jobs}
+    attempt: JobState | None = job
+    while attempt is not None:
+        yield attempt
+        attempt = unseen.pop(attempt.spec.retry.job, None) if attempt.spec else None

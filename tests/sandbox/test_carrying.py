@@ -3,14 +3,17 @@
 import pytest
 
 from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
 from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import AcceptSpec
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
-from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+from tests.support.worlds.goal_jobs import REVIEWER, goal_ids, goal_jobs
 
 
 @pytest.fixture
@@ -251,3 +254,90 @@ def test_an_edit_follows_a_file_that_the_user_has_renamed(repo, jobs):
     amend(repo)
     assert result_of(repo, jobs.update(first))["names"] == "names: bob\n"
     assert len(jobs.rounds) == 1
+
+
+def test_a_retry_of_a_failed_check_follows_a_branch_that_was_amended_to_mend_it(repo, jobs):
+    commit(repo, {"broken.call": b"nothing\n"}, "Add a caller")
+    failed = jobs.run("write a")
+    assert failed.status is JobStatus.FAILED
+    git(repo, "reset", "--quiet", "--soft", "HEAD~")
+    commit(repo, {"broken.call": b"total\n"}, "Add a caller")
+    assert "a" in result_of(repo, jobs.finish(jobs.wait(plan_retry(jobs.fleet, failed))))
+    assert len(jobs.rounds) == 1
+
+
+@pytest.mark.parametrize("command", ["tell", "update"])
+def test_a_result_follows_a_rewrite_after_a_retry_that_has_stayed_in_its_workspace(repo, jobs, command):
+    commit(repo, {"broken.call": b"nothing\n"}, "Break the check")
+    failed = jobs.run("write a")
+    commit(repo, {"broken.call": None}, "Mend it")
+    retried = jobs.finish(jobs.wait(plan_retry(jobs.fleet, failed)))
+    assert retried.spec.workspace == failed.spec.workspace
+    git(repo, "reset", "--quiet", "--hard", "HEAD~2")
+    last = jobs.tell(goal_ids(failed)["write a"], "write b") if command == "tell" else jobs.update(retried)
+    assert "a" in result_of(repo, last)
+
+
+def test_an_author_may_adapt_its_file_although_a_later_job_protects_it(repo, jobs):
+    jobs.run("sign bob")
+    sign(repo)
+    assert result_of(repo, jobs.run("write a", protect=("list",)))["list"] == "names: ann bob\n"
+    assert jobs.run("sign cay", protect=("list",)).status is JobStatus.FAILED
+
+
+def test_a_deleted_result_is_not_called_up_to_date(repo, jobs):
+    first = jobs.run("write a")
+    git(repo, "branch", "-D", first.published.branch)
+    sign(repo)
+    with pytest.raises(BadInput, match="was deleted"):
+        jobs.update(first)
+
+
+def test_a_deletion_and_a_binary_file_are_carried(repo):
+    with goal_jobs(repo, lambda *_: {"list": None, "logo": "\0logo"}, CHECK) as jobs:
+        first = jobs.run("Replace the list with a logo")
+        amend(repo)
+        assert result_of(repo, jobs.update(first)) == {"api": "total\n", "mine": "second\n", "logo": "\0logo"}
+        assert len(jobs.rounds) == 1
+
+
+@pytest.mark.parametrize("gives_up", [False, True])
+def test_a_retry_after_an_update_does_no_goal_a_second_time(repo, jobs, coder, gives_up):
+    commit(repo, {"broken.call": b"nothing\n"}, "Break the check")
+    failed = jobs.run("sign bob")
+    commit(repo, {"broken.call": None}, "Mend it")
+    sign(repo)
+    coder.gives_up = gives_up
+    updated = jobs.update(failed)
+    coder.gives_up = False
+    retried = jobs.finish(jobs.wait(plan_retry(jobs.fleet, failed)))
+    assert result_of(repo, retried)["list"] == "names: ann bob\n"
+    assert retried.published.branch == updated.published.branch
+    assert all(task.carried for task in jobs.rounds[1:])
+
+
+def test_only_an_adapted_change_is_reviewed_again_and_the_audit_follows_the_move(repo, jobs, coder):
+    jobs.run("write a")
+    coder.meanwhile = lambda: sign(repo)
+    job = jobs.run("sign bob", "write b", accept=AcceptSpec(reviewers=(REVIEWER,)))
+    assert result_of(repo, job)["list"] == "names: ann bob\n"
+    assert [state.task.role for state in job.tasks.values()].count(REVIEWER) == 3
+    assert jobs.audit().clean
+
+
+def test_an_update_joins_one_that_is_under_way(repo, jobs):
+    async def has_carried_one():
+        job = await jobs.fleet.jobs().job(job_id)
+        return job is not None and any(state.changed for state in job.tasks.values())
+
+    first = jobs.run("sign bob", "write b")
+    sign(repo)
+    jobs.wait(jobs.memory.pause.acquire())
+    job_id = jobs.submit(jobs.wait(update(jobs.fleet, first)).successor)
+    jobs.wait(jobs.memory.until(has_carried_one))
+    joined = jobs.wait(update(jobs.fleet, first))
+    jobs.memory.pause.release()
+    jobs.wait(jobs.memory.end_of(job_id))
+    assert joined.job_id == job_id
+    assert joined.successor is None
+    assert not joined.is_ending

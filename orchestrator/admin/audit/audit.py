@@ -121,7 +121,8 @@ class _Audit:
         self.report, self.expected = Report(), _Expected()
         self.landings = Landings()
         self._done = self._total = 0
-        self._changes_by_job: dict[str, list[Change]] = {}
+        self._changes_by_job: dict[str, list[tuple[str, Change]]] = {}
+        """The changes of each job, with their workspaces: a job may move to another one."""
         self._records = RecordReader(reader, sources.codec, sources.topics)
 
     def _passed(self, more: int) -> None:
@@ -180,7 +181,7 @@ class _Audit:
             self.report.changes += len(changes)
             self.landings.add_changes(changes)
             for change in changes:
-                self._changes_by_job.setdefault(change.job_id, []).append(change)
+                self._changes_by_job.setdefault(change.job_id, []).append((name, change))
             check_line(self.report, name, changes)
             await self._contents(name, changes)
             files = FileReader(self.sources.workspaces, self.sources.cache)
@@ -284,8 +285,7 @@ class _Audit:
                 self.report.add(Check.JOB, job.job_id, f"{job.status}, and was never closed")
 
     async def _approvals(self, job: JobState) -> None:
-        workspace = job.spec.workspace if job.spec else ""
-        for change in self._changes_by_job.pop(job.job_id, ()):
+        for workspace, change in self._changes_by_job.pop(job.job_id, ()):
             if needs_approval(job, change) and (landed := await self._proposed(workspace, change.offset)):
                 approval = landed.approval
                 approved = await self._proposed(workspace, approval.held.proposal) if approval else None

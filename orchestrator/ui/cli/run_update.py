@@ -24,6 +24,9 @@ def run_update(
         latest = continuation.job
         if continuation.successor is not None:
             run_spec(continuation.successor, output, is_verbose=is_verbose, offers_review=offers_review)
+        elif not latest.ended:
+            spec, job_id = continuation.next_job
+            run_spec(spec, output, is_verbose=is_verbose, job_id=job_id, offers_review=offers_review)
         elif output is Output.JSON:
             watch_job(latest.job_id, output, is_verbose=is_verbose)
         else:

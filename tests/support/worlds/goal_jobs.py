@@ -22,12 +22,13 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
-from tests.support.worlds.memory_fleet import CODEC, MemoryFleet
+from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving
 
 ROLE = "coder"
+REVIEWER = "reviewer"
 Files = dict[str, str]
-Script = Callable[[Task, str, Files], Mapping[str, str]]
-"""Takes a task, its present request and the newest files. Returns the files that it writes."""
+Script = Callable[[Task, str, Files], Mapping[str, str | None]]
+"""Takes a task, its present request and the newest files. Returns the files that it writes or deletes."""
 
 
 @dataclass
@@ -37,9 +38,11 @@ class _Coder:
     script: Script
     handlers: Any
     rounds: list[Task]
+    pause: asyncio.Lock
 
     async def execute(self, task: Task) -> Proposed:
-        workspaces = self.handlers.workspaces
+        async with self.pause:
+            workspaces = self.handlers.workspaces
         number = (await workspaces.snapshot(task.workspace, (), task.after)).number
         tree = await Snapshots(self.handlers.files).read(task.workspace, number)
         files = {path: tree.contents.read(entry.blob).decode() for path, entry in tree.files.items()}
@@ -49,8 +52,9 @@ class _Coder:
         for path, text in self.script(task, title, files).items():
             versions, base = await workspaces.versions(task.workspace, path), tree.files.get(path)
             offset = next((one.offset for one in reversed(versions) if one.entry == base), IN_GIT)
-            result = Entry(blob=blob_id(text.encode()))
-            edits.append(Edit(path=path, base=base, result=result, found_at=offset, content=text.encode()))
+            content = None if text is None else text.encode()
+            result = None if content is None else Entry(blob=blob_id(content))
+            edits.append(Edit(path=path, base=base, result=result, found_at=offset, content=content))
         return Proposed(
             snapshot=number,
             began=number,
@@ -77,16 +81,18 @@ class _Coder:
 @dataclass
 class _GoalFleet(MemoryFleet):
     rounds: list[Task] = field(default_factory=list)
+    pause: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """No agent begins a round while a test holds it."""
 
     @property
     def roles(self) -> Mapping[str, Role]:
-        return {ROLE: Role(ROLE, RoleKind.EDIT, ROLE, CODING_AGENT)}
+        return {**super().roles, ROLE: Role(ROLE, RoleKind.EDIT, ROLE, CODING_AGENT)}
 
     def _handler(self, role: str):
         if role != ROLE:
             return super()._handler(role)
         handlers = self.handlers(f"{role}/1")
-        return handlers.for_executor(_Coder(self.agents[role], handlers, self.rounds))
+        return handlers.for_executor(_Coder(self.agents[role], handlers, self.rounds, self.pause))
 
 
 class GoalJobs:
@@ -96,7 +102,7 @@ class GoalJobs:
         self.repo = repo
         self.check = check
         self.wait = runner.run
-        self.memory = _GoalFleet({ROLE: script}, repo.parent / "cache")
+        self.memory = _GoalFleet({ROLE: script, REVIEWER: approving}, repo.parent / "cache")
         self.fleet = self.memory.connect()
         self.rounds = self.memory.rounds
         """The tasks for which the agent has run."""

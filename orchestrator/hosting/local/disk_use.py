@@ -22,6 +22,7 @@ from codeconvoy.workers.git.source import mirror_of, remove_mirror
 from codeconvoy.workers.isolation.prepared.cache import RESULT_NAME, PreparedCache
 from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over, scratch_directories
 from codeconvoy.workers.tasks.checks.commands.passes import remove_passes
+from codeconvoy.workers.tasks.checks.commands.timings import remove_timings
 
 MAX_LOG_BYTES = 10 * 2**20
 UNUSED_SECONDS = 30 * 24 * 3600
@@ -102,6 +103,7 @@ def clean_cache(cache: Path, needs: CacheNeeds) -> None:
     if (cache / "prepared").is_dir():
         PreparedCache(cache / "prepared", 0).remove_unused(needs.since)
     remove_passes(cache / "passes", needs.since)
+    remove_timings(cache / "timings", needs.since)
     for copy in _entries(cache, "history"):
         if _last_use(copy) < needs.since and copy.name.partition("-")[0] not in needs.commits:
             discard_tree(copy)

@@ -4,12 +4,16 @@ A job's preflight sees only one of the two, and the other may have been measured
 """
 
 import logging
+import re
 import secrets
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+
+_FILE_NAME = re.compile(r"[0-9a-f]{24}\.(warm|cold)|new\.[0-9a-f]{16}")
 
 logger = logging.getLogger(__name__)
 
@@ -41,3 +45,11 @@ class CommandTimes:
 
     def _path(self, has_build_cache: bool) -> Path:
         return self.directory / f"{self.key}.{'warm' if has_build_cache else 'cold'}"
+
+
+def remove_timings(directory: Path, before: float) -> None:
+    """Remove the durations that were measured before a Unix time."""
+    for path in directory.glob("*"):
+        with suppress(FileNotFoundError):  # another process has just removed it
+            if _FILE_NAME.fullmatch(path.name) and path.stat().st_mtime < before:
+                path.unlink()

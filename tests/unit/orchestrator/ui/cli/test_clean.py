@@ -17,11 +17,13 @@ from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
 COPY, MIRROR = f"cache/history/{'a' * 40}-{'b' * 12}", f"cache/git/{'c' * 24}.git"
 PREPARED = f"cache/prepared/key.{'d' * 16}/file"
 CACHED = {f"{COPY}/pack", "cache/history/tmpk_3x9a0b/new/pack", f"{MIRROR}/HEAD", PREPARED}
+CACHED |= {f"cache/timings/{'e' * 24}.cold"}
 LEFT_OVER = {"cache/checkouts/codeconvoy-scratch-1/file"}
 LOGS = {"data/logs/core-0.log"}
 HISTORY = {"data/kafka/logs/jobs-0/0.log", "data/redis/dump.rdb"}
 OTHERS = {"cache/kafka-1/a.jar", "cache/mine/file", "data/notes.txt", "data/logs/shop.log"}
 OTHERS |= {"cache/git/shop.git/HEAD", "cache/history/2024-05/notes", "cache/prepared/talk/slides"}
+OTHERS |= {"cache/timings/race.csv"}
 ALL = CACHED | LEFT_OVER | LOGS | HISTORY | OTHERS
 ENDED, OPEN = JobState(job_id="1", status=JobStatus.SUCCEEDED), JobState(job_id="2")
 

@@ -226,6 +226,8 @@ def test_a_job_succeeds_if_and_only_if_a_fresh_clone_passes(
                     "prepare": project.prepare,
                     "check": project.check,
                     "max_rounds": 1,
+                    # An install that has asked the registry is retried for a third of this.
+                    "task_deadline_seconds": int(WAIT_SECONDS),
                 }
             )
             print(f"{job['status']}: {change}")

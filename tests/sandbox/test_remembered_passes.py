@@ -13,7 +13,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
-from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, read_commit
@@ -21,6 +21,7 @@ from codeconvoy.workers.tasks.checks import time_limits
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.passes import VALID_SECONDS, Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.gate import memory
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
@@ -274,6 +275,16 @@ def test_a_change_that_only_breaks_a_new_install_goes_back(
         changes,
         (),
     )
+
+
+def test_a_slow_install_is_cut_short_and_lands_later_without_a_question(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(memory, "overdue_after", lambda usual: 0.1)
+    gate, log = gate_with(tmp_path, "grep = api/a.py || sleep 1", b"slow\n")
+    preflight = Checked(passed=True, executed=True, exit_code=0)
+    asyncio.run(gate.record_preflight(asyncio.run(log.view("w")), preflight))
+    asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))
+    assert "checked after the others: prepare was stopped" in log.facts[-1].payload.reason
+    assert log.workspace.changes == 1
 
 
 @pytest.mark.usefixtures("no_patience")

@@ -2,15 +2,18 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 from types import SimpleNamespace
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.gate_records import CheckFailed, GateConfigured, GateSettings
-from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import EditWork
@@ -19,7 +22,15 @@ from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.time_limits import PATIENCE_SECONDS
-from tests.simulation.gate_project import LIMIT_SECONDS, Outage, Project, Trait, Tree, faults_of
+from tests.simulation.gate_project import (
+    LIMIT_SECONDS,
+    Outage,
+    Project,
+    Trait,
+    Tree,
+    failing_tests,
+    faults_of,
+)
 from tests.support.fakes.workspaces import NAME
 from tests.support.worlds.gate_world import GateWorld
 from tests.support.worlds.task_world import a_task
@@ -41,7 +52,10 @@ class Goal:
 class GateJob(GateWorld):
     """`problems` has what the oracle has found, and `verdicts` counts the whole runs from scratch."""
 
-    def __init__(self, project: Project, base: Tree, goals: Sequence[Goal], width: int = 1) -> None:
+    def __init__(
+        self, project: Project, base: Tree, goals: Sequence[Goal], width: int = 1, lives: Sequence[float] = ()
+    ) -> None:
+        """The runner is killed after each of its `lives`, in seconds, and the next one remembers nothing."""
         super().__init__(base)
         self.project = project
         self.goals = goals
@@ -54,7 +68,11 @@ class GateJob(GateWorld):
         self._queued: dict[str, bytes] = {}
         self._answers: dict[str, asyncio.Future[Answer]] = {}
         self._work = asyncio.Queue()
-        self.gate = Gate(self.files, self.log, RecordedChecks(self, self.writer), width, jobs=self)
+        self._lives = lives
+        self._new_gate = partial(
+            Gate, self.files, self.log, RecordedChecks(self, self.writer), width, jobs=self
+        )
+        self.gate = self._new_gate()
         recheck = "recheck" if project.has_recheck else ""
         settings = GateSettings(seconds=LIMIT_SECONDS, recheck=recheck, fresh_check=True)
         self.log.add(self.record(GateConfigured(settings=settings), ""))
@@ -70,12 +88,22 @@ class GateJob(GateWorld):
         is_red = bool(faults_of(self._tree))
         seconds = self.project.seconds
         preflight = Checked(passed=not is_red, executed=True, exit_code=int(is_red), scratch_seconds=seconds)
-        preflight = replace(preflight, durations={"": seconds * self.project.warm_share})
-        await self.gate.record_preflight(await self.log.view(NAME), preflight)
+        self._preflight = replace(preflight, is_red=is_red, durations={"": seconds * self.project.warm_share})
+        await self.gate.record_preflight(await self.log.view(NAME), self._preflight)
         async with asyncio.TaskGroup() as group:
-            runner = group.create_task(self._serve())
+            runner = group.create_task(self._run_runners())
             await asyncio.gather(*map(self._work_on, self.goals))
             runner.cancel()
+
+    async def _run_runners(self) -> None:
+        for seconds in self._lives:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    await self._serve()
+            self.gate = self._new_gate()
+            for entry in self.state.queue:  # their tasks are delivered again
+                self._work.put_nowait(entry.proposal)
+        await self._serve()
 
     async def _serve(self) -> None:
         while True:
@@ -115,7 +143,10 @@ class GateJob(GateWorld):
     async def job(self, job_id: str) -> SimpleNamespace:
         """See `Jobs`."""
         working = SimpleNamespace(status=TaskStatus.DISPATCHED, task=a_task(EditWork()))
-        return SimpleNamespace(tasks=dict.fromkeys(self._working, working))
+        preflight = SimpleNamespace(status=TaskStatus.DONE, result=self._preflight)
+        tasks = dict.fromkeys(self._working, working)
+        tasks[ids.task_id(job_id, "preflight", RUNNER_ROLE, "")] = preflight
+        return SimpleNamespace(job_id=job_id, tasks=tasks)
 
     async def run(self, request: CheckRequest) -> CheckRun:
         """See `Checker`."""
@@ -162,8 +193,9 @@ class GateJob(GateWorld):
             self.problems.append(f"{sorted(new)} have landed, and can't be checked")
         if project.outage or project.flakiness:  # these can make a red base look worse than it is
             return
-        red_commands = set(map(project.command_of, faults_of(before)))
-        if any(project.has_report or project.command_of(path) not in red_commands for path in new):
+        red_commands = set(map(project.command_of, failing_tests(before)))
+        broken = failing_tests(self._tree) - failing_tests(before)
+        if any(project.has_report or project.command_of(test) not in red_commands for test in broken):
             self.problems.append(f"{sorted(new)} have broken what passed on a red base")
 
     def _judge_rejection(self, path: str, failed: CheckFailed) -> None:
@@ -195,6 +227,7 @@ def troubled_job(seed: int) -> GateJob:
         outage=outage,
         outage_begins=random.random() * 20,
         outage_seconds=random.choice((1, 4, 15, 60, 400)) if outage else 0,
+        installs_from_web=random.random() < 0.7,
     )
     failing = [f"old{number}" for number in range(random.choice((0, 0, 0, 1, 3)))]
     base: Mapping[str, bytes] = {"base": Trait.SOUND} | dict.fromkeys(failing, Trait.BROKEN)
@@ -204,7 +237,8 @@ def troubled_job(seed: int) -> GateJob:
         is_innocent = not faults_of({"": trait}) and trait not in (Trait.LEFT, Trait.RIGHT)
         ends_at = random.choice((0, random.random() * 15))
         goals.append(Goal(f"new{number}", ends_at, versions if is_innocent else [*versions, Trait.SOUND]))
-    return GateJob(project, base, goals, random.choice((1, 1, 3)))
+    lives = [random.random() * random.choice((10, 200)) for _ in range(random.choice((0, 0, 1, 3)))]
+    return GateJob(project, base, goals, random.choice((1, 1, 3)), lives)
 
 
 def large_job(seed: int, red: int, **settings: object) -> GateJob:

@@ -26,6 +26,8 @@ class Trait(bytes, Enum):
 
     SOUND = b"sound"
     BROKEN = b"broken"
+    REGRESSES = b"regresses"
+    """It adds no failing test, and breaks that of the file `base`."""
     LEFT = b"left"
     RIGHT = b"right"
     """Its test fails if the tree also has a `LEFT`."""
@@ -54,10 +56,15 @@ class Outage(Enum):
 
 def faults_of(tree: Tree) -> frozenset[str]:
     """Return the files for which a tree truly fails."""
-    faulty = {Trait.BROKEN, Trait.STALE_PASS, Trait.BREAKS_AFTER_OTHERS, Trait.UNINSTALLABLE, Trait.HANGS}
+    faulty = {Trait.BROKEN, Trait.REGRESSES, Trait.STALE_PASS, Trait.BREAKS_AFTER_OTHERS}
+    faulty |= {Trait.UNINSTALLABLE, Trait.HANGS}
     if Trait.LEFT in tree.values():
         faulty.add(Trait.RIGHT)
     return frozenset(path for path, trait in tree.items() if trait in faulty)
+
+
+def failing_tests(tree: Tree) -> frozenset[str]:
+    return frozenset("base" if tree[path] is Trait.REGRESSES else path for path in faults_of(tree))
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,9 +82,10 @@ class Project:
     outage: Outage | None = None
     outage_begins: float = 0.0
     outage_seconds: float = 0.0
+    installs_from_web: bool = True
 
-    def command_of(self, path: str) -> str:
-        return "lint" if self.has_named_commands and path.endswith(("1", "3", "5")) else "test"
+    def command_of(self, test: str) -> str:
+        return "lint" if self.has_named_commands and test.endswith(("1", "3", "5")) else "test"
 
     def run(self, tree: Tree, request: CheckRequest, now: float) -> CheckRun:
         """Return the outcome of a run that begins now."""
@@ -85,7 +93,7 @@ class Project:
         outage = self.outage if 0 <= now - self.outage_begins < self.outage_seconds else None
         if outage is Outage.INDEX or Trait.UNINSTALLABLE in traits:
             failed_install = CheckRun.without(Prerequisite.PREPARE, "no such package", "prepare failed")
-            return replace(failed_install, may_be_outage=True)
+            return replace(failed_install, may_be_outage=self.installs_from_web)
         if not tree.keys() | {"flaky", "network"} >= set(request.tests):  # as pytest does
             return CheckRun(CheckOutcome.FAILED, "not found")
         seconds = self.seconds * RECHECK_SHARE if request.tests else self._duration(traits)
@@ -103,6 +111,7 @@ class Project:
             "output",
             report_of(failed, tests - failed) if self.has_report and not has_crashed else None,
             cause="it fails",
+            arguments={test: test for test in failed},
             seconds=seconds,
             is_fresh=request.is_fresh,
             failed_commands=frozenset(("lint", "test") if has_crashed else map(self.command_of, failed)),
@@ -117,7 +126,7 @@ class Project:
         def having(trait: Trait) -> set[str]:
             return {path for path in tree if tree[path] == trait}
 
-        failed = set(faults_of(tree))
+        failed = set(failing_tests(tree))
         if request.tests:
             failed = (failed | having(Trait.NEEDS_OTHERS)) - having(Trait.BREAKS_AFTER_OTHERS)
         if not request.is_fresh:

@@ -208,5 +208,5 @@ class StubChecker:
         fleet.runs.append(
             SeenRun(stack.head.changes, proposals, tree, begun, clock(), failed, is_whole=not request.tests)
         )
-        report = report_of(failed, lines - failed)
-        return CheckRun(outcome, str(sorted(failed)), report if settings and settings.check_report else None)
+        report = report_of(failed, lines - failed) if settings and settings.check_report else None
+        return CheckRun(outcome, str(sorted(failed)), report, arguments={test: test for test in failed})

@@ -1,7 +1,7 @@
 """The gate's rules, judged by an oracle.
 
-The jobs have flaky tests, outages, tests that rely on others, hangs, red bases, and caches that pass and fail
-wrongly.
+The jobs have flaky tests, outages, tests that rely on others, hangs, red bases, killed runners, and caches
+that pass and fail wrongly.
 """
 
 from statistics import mean

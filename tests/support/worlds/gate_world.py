@@ -118,6 +118,7 @@ class GateWorld(TaskWorld):
             outcome,
             f"FAILED {sorted(failed)}",
             report if self._has_report else None,
+            arguments={test: test for test in failed},
             is_fresh=request.is_fresh,
             seconds=seconds,
         )

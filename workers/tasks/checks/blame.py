@@ -1,4 +1,4 @@
-"""Decides whether a change is to blame for a failure. Agents' checks, hooks, testers and the gate use it.
+"""Decides whether a change is to blame for a failure. Agents' checks, hooks and testers use it.
 
 Blame needs a failure with the change before and after a pass without it. Neither one flaky run nor one
 outage, however long, can cause all three.

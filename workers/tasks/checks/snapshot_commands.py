@@ -28,7 +28,11 @@ from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.causes import shorten
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.commands.passes import CommandPasses, Reuse
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations, outcome_of_prepare
+from codeconvoy.workers.tasks.checks.commands.preparation import (
+    Preparations,
+    PrepareCutShort,
+    outcome_of_prepare,
+)
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.tasks.checks.commands.reported_tests import run_tests
 from codeconvoy.workers.tasks.checks.commands.running import RunningCommands
@@ -84,6 +88,8 @@ class SnapshotCommands:
     running: RunningCommands = field(default_factory=RunningCommands)
     max_core_wait: float = math.inf
     """The seconds after which a command starts although no core is free."""
+    prepare_seconds: float | None = None
+    """The seconds after which `prepare` is cut short, which ends the run like the command's time limit."""
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -97,15 +103,21 @@ class SnapshotCommands:
         setup = self.setup
         if not setup.prepare:
             return None
-        async with self.running.showing("prepare"):
-            return await self.preparations.get(
-                setup.prepare,
-                tree,
-                directory=setup.directory,
-                log=self.log,
-                inputs=setup.prepare_inputs,
-                fresh=self.is_fresh,
-            )
+        limit = asyncio.timeout(self.prepare_seconds)
+        try:
+            async with self.running.showing("prepare"), limit:
+                return await self.preparations.get(
+                    setup.prepare,
+                    tree,
+                    directory=setup.directory,
+                    log=self.log,
+                    inputs=setup.prepare_inputs,
+                    fresh=self.is_fresh,
+                )
+        except TimeoutError:
+            if self.prepare_seconds is not None and limit.expired():
+                raise PrepareCutShort(self.prepare_seconds) from None
+            raise
 
     async def estimate_prepare(self, tree: SnapshotTree) -> float:
         """Return the seconds that `prepare` took in its latest run; 0 if it need not run on this tree."""

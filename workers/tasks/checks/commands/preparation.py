@@ -12,6 +12,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.isolation.prepared.build_caches import WarmStart
 from codeconvoy.workers.isolation.prepared.cache import PreparedCache
 from codeconvoy.workers.isolation.prepared.fresh_clone import FreshClone
@@ -66,6 +67,14 @@ class PrepareFailed(AgentError):
         return f"{subject} has ended with status {self.exit_code}: {last_lines(self.output, _EXCERPT_CHARS)}"
 
 
+class PrepareCutShort(AgentError):
+    """A `prepare` was stopped before its own time limit, and might still have passed."""
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+        super().__init__(f"prepare was stopped after {seconds:.0f} s")
+
+
 def outcome_of_prepare(error: AgentError) -> CommandOutcome:
     """Return the outcome of a command whose `prepare` has failed.
 
@@ -74,6 +83,10 @@ def outcome_of_prepare(error: AgentError) -> CommandOutcome:
     """
     if error.retryable:
         raise error
+    if isinstance(error, PrepareCutShort):
+        stopped = CommandOutcome(CheckOutcome.TIMED_OUT, error.reason, cause=error.reason, exit_code=-1)
+        # A large download is silent too, so this never counts as a hang.
+        return replace(stopped, seconds=error.seconds, last_output_seconds=error.seconds)
     if not isinstance(error, PrepareFailed):
         return CommandOutcome.without(
             Prerequisite.PREPARE, error.reason, f"prepare failed: {shorten(error.reason)}"

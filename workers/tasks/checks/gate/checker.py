@@ -43,7 +43,7 @@ class CheckRequest:
     log: CommandLog | None = None
     """Receives the whole output."""
     arguments: tuple[str, ...] = ()
-    """The arguments that select `tests`. Without them, the whole check runs in place of `recheck`."""
+    """The arguments that select `tests`."""
     unedited: tuple[str, ...] = ()
     """Files that stay as they are on the head, so that old tests run on the new code."""
     reuse: Reuse = Reuse.NONE
@@ -57,6 +57,8 @@ class CheckRequest:
     """Receives the commands that are running."""
     max_core_wait: float = math.inf
     """See `SnapshotCommands.max_core_wait`."""
+    prepare_seconds: float | None = None
+    """See `SnapshotCommands.prepare_seconds`."""
 
 
 class Checker(Protocol):
@@ -106,6 +108,7 @@ class SandboxChecker(Checker):
             is_fresh=request.is_fresh,
             running=RunningCommands(request.report),
             max_core_wait=request.max_core_wait,
+            prepare_seconds=request.prepare_seconds,
         )
         if request.arguments:
             outcome = await commands.run(setup.recheck, tree, request.seconds, arguments=request.arguments)

@@ -118,7 +118,9 @@ class Evidence:
         head = self.head
         if head.junit is None or not head.junit.failed:
             return False
-        return bool(head.junit.passed) or not self.has_head_passed
+        had_passing_tests = any(run.junit and run.junit.passed for run in self.verdicts(0))
+        is_outage = self.has_head_passed or (self.was_green and had_passing_tests)
+        return bool(head.junit.passed) or not is_outage
 
     def runs_on(self, prefix: int) -> list[CheckRun]:
         """Return the runs that count. If the head has recovered, earlier ones may have had its trouble."""

@@ -7,6 +7,7 @@ it may die at any moment, and two of them may serve one workspace.
 import asyncio
 import math
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -23,6 +24,7 @@ from codeconvoy.schemas.gate_records import (
     HeadChecked,
 )
 from codeconvoy.schemas.job.gate import expects_proposals, gate_task
+from codeconvoy.schemas.job.preflight import preflight_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Checked
@@ -173,9 +175,7 @@ class Gate:
 
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
         """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
-        memory = self._memory_of(head)
-        memory.measure(max(checked.seconds, checked.scratch_seconds))
-        memory.warm = max(checked.durations.values(), default=0.0)
+        self._memory_of(head).measure_preflight(checked)
         clean, status = self._checks.clean, CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
         await self._record_head(head, CheckRun(status, clean(checked.detail), cause=clean(checked.cause)))
 
@@ -190,6 +190,8 @@ class Gate:
             await self._checks.write(head.name, checked)
 
     async def _step(self, head: WorkspaceView, chosen: Sequence[QueueEntry], memory: CheckMemory) -> None:
+        if memory.slowest is None:
+            await self._recall_durations(head, chosen[0].job_id, memory)
         limit = max(memory.batch_size, self._width)
         stack, conflicting = await stack_queue(self._files, self._records, head, limit, chosen)
         await self._write(conflicting)
@@ -199,6 +201,15 @@ class Gate:
         if len(chosen) > 1 and any(memory.backlog.is_slow(item.entry) for item in stack.items):
             return  # a slow change has come again, and the next step leaves it for later
         await self._search(stack, memory)
+
+    async def _recall_durations(self, head: WorkspaceView, job_id: str, memory: CheckMemory) -> None:
+        """Take over what another runner has measured, or a hanging change would get the whole time limit."""
+        with suppress(TornState):  # the job is busy
+            job = await self._jobs.job(job_id) if self._jobs and job_id else None
+            if job and (checked := preflight_of(job)) and (checked.passed or checked.is_red):
+                memory.measure_preflight(checked)
+        if head.gate.usual_seconds > memory.latest:
+            memory.measure(head.gate.usual_seconds)
 
     async def _search(self, stack: Stack, memory: CheckMemory) -> None:
         """Make the policy's moves, until one changes the queue or its order."""
@@ -322,11 +333,12 @@ class Gate:
                 prefix,
                 seconds,
                 move.tests,
-                arguments=memory.arguments_for(move.tests),
+                arguments=move.arguments,
                 reuse=Reuse.SAME_TREE if prefix else Reuse.NONE,  # a control run is never from memory
                 is_fresh=needs_fresh and not (move.tests or move.is_warm),
                 is_warm=move.is_warm,
                 job_id=first.job_id,
+                prepare_seconds=seconds if seconds < settings.seconds else None,
             )
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
             if move.is_warm and not ended.is_warm:  # there is nothing to reuse

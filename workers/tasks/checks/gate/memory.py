@@ -11,6 +11,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -78,12 +79,6 @@ class CheckMemory:
     def runs_on(self, prefix: int) -> list[CheckRun]:
         return self.runs[self.trees[prefix]]
 
-    def arguments_for(self, tests: Iterable[str]) -> tuple[str, ...]:
-        """Return the arguments of `recheck` for tests that have failed; empty if one can't be named."""
-        known = dict(pair for runs in self.runs.values() for run in runs for pair in run.arguments.items())
-        arguments = sorted({known.get(test, "") for test in tests})
-        return tuple(arguments) if all(arguments) else ()
-
     def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
         self.runs_on(prefix).append(run)
         has_ended = run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
@@ -96,6 +91,10 @@ class CheckMemory:
         """Note the duration of a verdict."""
         self.slowest = max(seconds, self.slowest or 0.0)
         self.latest = seconds
+
+    def measure_preflight(self, checked: Checked) -> None:
+        self.measure(max(checked.seconds, checked.scratch_seconds))
+        self.warm = max(checked.durations.values(), default=0.0)
 
     def note_landing(self, size: int) -> None:
         """Let the next stack grow if all of this one lands."""

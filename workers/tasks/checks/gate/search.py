@@ -34,6 +34,8 @@ class RunChecks:
     prefixes: tuple[int, ...]
     tests: tuple[str, ...] = ()
     """The tests to run; empty: the whole check."""
+    arguments: tuple[str, ...] = ()
+    """The arguments with which `recheck` selects them."""
     is_warm: bool = False
     """The whole check may use caches."""
 
@@ -166,8 +168,9 @@ def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
     """Return a kind of run that is much cheaper than a verdict; None if there is none."""
     verdict = evidence.verdicts(failing)[-1]
     tests = tuple(sorted(evidence.regressions(failing, verdict).failed))[:MAX_RECHECKED]
-    if evidence.can_recheck and tests and "" not in map(verdict.arguments.get, tests):
-        return RunChecks((), tests)
+    arguments = tuple(sorted({verdict.arguments.get(test, "") for test in tests}))
+    if evidence.can_recheck and tests and all(arguments):
+        return RunChecks((), tests, arguments)
     return RunChecks((), is_warm=True) if evidence.prefers_warm else None
 
 

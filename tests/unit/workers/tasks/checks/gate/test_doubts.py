@@ -53,6 +53,12 @@ def test_a_second_version_that_hangs_gets_only_the_short_time_limit():
     assert job.lost_rounds == ["hangs"]
 
 
+def test_a_new_runner_cuts_a_hang_short():
+    goals = [Goal("hangs", 0, [Trait.HANGS, Trait.SOUND])]
+    job = GateJob(Project(Random(0), seconds=1), GREEN, goals, lives=[30]).play()
+    assert {request.seconds for request in job.requests if request.prefix} == {120}
+
+
 def test_the_long_run_of_a_slow_change_gives_way_to_a_new_change():
     job = play([Goal("slow", 0, [Trait.SLOW_AND_SILENT]), Goal("other", 150, [Trait.SOUND])])
     assert [job.answer(path).change for path in ("other", "slow")] == [1, 2]

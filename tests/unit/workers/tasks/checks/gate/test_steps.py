@@ -185,7 +185,7 @@ def test_a_test_that_cannot_be_named_is_not_rechecked() -> None:
 
 def test_a_flaky_test_costs_a_batch_two_more_whole_runs() -> None:
     world = fill(GateWorld({"a": b""}, has_report=True), 16)
-    failures = [CheckRun(CheckOutcome.FAILED, "", report_of(["a"]))]
+    failures = [CheckRun(CheckOutcome.FAILED, "", report_of(["a"]), arguments={"a": "a"})]
 
     async def fail_once(request: CheckRequest) -> CheckRun | None:
         return failures.pop() if failures else None
@@ -415,6 +415,22 @@ def test_a_failed_download_does_not_make_the_check_flaky() -> None:
     world.interfere = fail_once
     world.drain()
     assert (outages, world.state.green, world.state.flaky) == ([], 1, 0)
+
+
+def test_an_outage_of_all_tests_excuses_nothing_on_a_head_with_one_old_failure() -> None:
+    world = GateWorld({"a": b"", "b": b""}, has_report=True)
+    world.propose({"a": b"broken"}, "person")
+    world.queue("sound", {"c": b""})
+    world.drain()
+    assert world.answer("sound").kind is AnswerKind.LANDED
+
+    async def fail_all(request: CheckRequest) -> CheckRun:
+        return CheckRun(CheckOutcome.FAILED, "no database", report_of(["a", "b", "c"]))
+
+    world.interfere = fail_all
+    world.queue("careless", {"b": b"broken"})
+    world.drain()
+    assert world.answer("careless").is_head_red
 
 
 def test_a_run_beside_a_failure_is_no_control() -> None:

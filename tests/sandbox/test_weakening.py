@@ -31,6 +31,8 @@ from tests.support.samples.weakening_cases import GO, PYTEST, VITEST
 from tests.support.servers.services import jar_cache
 from tests.support.worlds.git_world import GitWorld
 
+LIMIT_SECONDS = 600
+
 
 class Shop:
     """A workspace of a project, with a real gate."""
@@ -43,7 +45,9 @@ class Shop:
         )
         check = project.check.format(python=sys.executable, tools=tools)
         self.world = GitWorld(self.repo)
-        self.world.imported(check=check, gate=GateSettings(seconds=600, check_report=project.report))
+        self.world.imported(
+            check=check, gate=GateSettings(seconds=LIMIT_SECONDS, check_report=project.report)
+        )
         shown = find_toolchains({"PATH": os.environ["PATH"]}, [str(tools)] if tools else [])
         self._preparations = Preparations(self.world.cache, SandboxPolicy(shown))
 
@@ -130,6 +134,7 @@ def test_a_rename_in_code_and_tests_is_listed_as_changed(tmp_path, report):
     assert shop.outcome("rename") == (AnswerKind.LANDED, "")
     (name,) = shop.world.log.workspace.round("rename").answer.changed_tests
     assert name.endswith("::test_total")
+    assert {request.seconds < LIMIT_SECONDS for request in shop.requests if request.unedited} == {True}
 
 
 def test_in_a_batch_only_the_author_goes_back(tmp_path):

@@ -183,9 +183,10 @@ class Inspection:
         return self._results[prefix]
 
     async def _run(self, prefix: int, unedited: tuple[str, ...] = (), attempt: int = 0) -> CheckRun:
-        request = CheckRequest(
-            self.stack, prefix, self._settings.seconds, unedited=unedited, reuse=Reuse.SAME_TREE
-        )
+        seconds: float = self._settings.seconds
+        if unedited:  # an old test may hang on the new code, while the queue waits
+            seconds = self.memory.time_limit(prefix, seconds, is_slow=False)
+        request = CheckRequest(self.stack, prefix, seconds, unedited=unedited, reuse=Reuse.SAME_TREE)
         return await self.checks.run(request, ids.derived(self.step, len(unedited), attempt), ())
 
 

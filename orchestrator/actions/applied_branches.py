@@ -1,6 +1,6 @@
 """Finds the result branches on this machine whose work the user's branch has, and deletes them."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -8,8 +8,13 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.results import Published
+from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.comparison import compare_result
+from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.publish import branch_tip, check_not_checked_out
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name, ref_tip
 
@@ -42,32 +47,45 @@ class AppliedBranch:
 
 
 def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[AppliedBranch]:
-    """Yield the jobs' result branches that were merged, rebased or squashed, and that nothing uses."""
+    """Yield the jobs' result branches that were merged, rebased or squashed, and that nothing uses.
+
+    A branch whose work was all carried into an applied result is one of them.
+    """
     in_use = {job.spec.workspace for job in jobs if job.spec and not job.ended}
-    latest = {
-        job.spec.workspace: job
-        for job in sorted(jobs, key=lambda job: job.updated_at)
-        if job.spec and job.published and job.spec.workspace not in in_use
-    }
-    for job in latest.values():
-        with suppress(BadInput, Unavailable):  # the repository is gone, or the branch is checked out
-            if branch := _find_applied(job, cache):
-                yield branch
+    applied: set[str] = set()
+    carried: set[str] = set()
+    seen: set[str] = set()
+    # The latest job comes first, so a carry counts only if nothing has worked on the old result since.
+    for job in sorted(jobs, key=lambda job: job.updated_at, reverse=True):
+        if job.spec is None or job.published is None or (workspace := job.spec.workspace) in in_use:
+            continue
+        if workspace not in seen:
+            seen.add(workspace)
+            with suppress(BadInput, Unavailable):  # the repository is gone, or the branch is checked out
+                if (source := _open_local(job.spec, cache)) and _is_applied(job, source, carried):
+                    applied.add(workspace)
+                    yield from _deletable(job.published, source)
+        if workspace in applied and not (lacking_goals(job) or job.following.unlisted):
+            carried.update(state.task.carried.workspace for state in job.tasks.values() if state.task.carried)
 
 
-def _find_applied(job: JobState, cache: Path) -> AppliedBranch | None:
+def _open_local(spec: JobSpec, cache: Path) -> Source | None:
+    is_local = isinstance(locate(spec.repository), Local)
+    return open_source(spec.repository, "HEAD", cache) if is_local else None
+
+
+def _is_applied(job: JobState, source: Source, carried: Collection[str]) -> bool:
+    """Return whether a branch of the user has a job's result. `carried` are workspaces that it has anew."""
     spec = job.spec
     published = job.published
-    if spec is None or published is None:
-        return None
-    is_local = isinstance(locate(spec.repository), Local)
-    if not (is_local and published.branch.startswith(_PREFIX)) or published.withheld:
-        return None
-    source = open_source(spec.repository, "HEAD", cache)
-    tip = branch_tip(source, published.branch)
-    if tip is None or published.base_commit not in source.repo:
-        return None
-    check_not_checked_out(source, published.branch)
+    assert spec is not None and published is not None, "the job has a result"
+    tip = branch_tip(source, published.branch) or published.commit
+    if published.withheld or not all(one and one in source.repo for one in (tip, published.base_commit)):
+        return False
+    if spec.workspace in carried and published.commit in source.repo:
+        later = walk(source.repo, tip, [published.commit])
+        if all(trailers.parse(trailers.text_of(commit)) for commit in later):  # else a person has added some
+            return True
     for ref in dict.fromkeys((spec.ref, "HEAD")):
         head = ref_tip(source, ref)
         name = ref_name(source, ref).removeprefix("refs/heads/")
@@ -75,5 +93,11 @@ def _find_applied(job: JobState, cache: Path) -> AppliedBranch | None:
         if head is None or name not in source.repo.branches.local or name.startswith(_PREFIX):
             continue
         if not compare_result(source.repo, spec.workspace, published.base_commit, tip, head).pending:
-            return AppliedBranch(source, published.branch, tip)
-    return None
+            return True
+    return False
+
+
+def _deletable(published: Published, source: Source) -> Iterator[AppliedBranch]:
+    if published.branch.startswith(_PREFIX) and (tip := branch_tip(source, published.branch)):
+        check_not_checked_out(source, published.branch)
+        yield AppliedBranch(source, published.branch, tip)

@@ -96,10 +96,10 @@ async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Con
 
 
 async def _check_unfinished(fleet: Fleet, job: JobState, state: TaskState) -> None:
-    short = state.task.task_id[:SHORT_ID]
+    short = state.task.goal_id[:SHORT_ID]
     changes = await fleet.workspaces().changes(state.task.workspace, job.since)
     if state.status is TaskStatus.DONE and files_taken_back(job).get(state.task.task_id):
-        reason = f"the edits of task {short} have landed, and were taken back"
+        reason = f"the edits of task {short} were taken back"
         raise BadInput("TASK", reason, f"Retry its job: convoy retry {job.job_id[:SHORT_ID]}")
     if state.status is TaskStatus.DONE or any(change.task_id == rescue_id(state.task) for change in changes):
         raise BadInput("TASK", f"task {short} is done", f'To ask for more: convoy tell {short} "…"')
@@ -111,7 +111,7 @@ def _check_needs(job: JobState, state: TaskState, jobs: Sequence[JobState]) -> N
     for need in unmet_needs(job, state) if state.is_blocked else ():
         later, last = latest[need.task.task_id]
         if later is job or last.status is not TaskStatus.DONE:
-            remedy = f"Retry that one first: convoy retry {need.task.task_id[:SHORT_ID]}"
+            remedy = f"Retry that one first: convoy retry {need.task.goal_id[:SHORT_ID]}"
             raise BadInput("TASK", f"it needs {need.name!r}, which is not done", remedy)
 
 

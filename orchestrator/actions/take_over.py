@@ -69,9 +69,7 @@ async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opene
     changes = await read_job_changes(fleet, job)
     short = changes.jobs[0].job_id[:SHORT_ID]
     if changes.workspace is None or not changes.own:
-        raise BadInput(
-            "job", f"nothing of {short} has landed", f"Open one of its tasks: convoy tasks {short}"
-        )
+        raise BadInput("job", f"nothing of {short} is ready", f"Open one of its tasks: convoy tasks {short}")
     base, worktree = changes.workspace.base, Worktree.of_job(data, changes.jobs[0].job_id)
 
     def write() -> Opened:
@@ -92,9 +90,9 @@ async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> O
     repository, version = await _import_draft(fleet, stored.proposal.workspace, draft, here)
     held_back, notes = await asyncio.to_thread(_open, worktree, repository, version)
     if paths := [file.path for file in stored.left_out]:
-        remedy = f"convoy task show {task.task_id[:SHORT_ID]} --diff"
+        remedy = f"convoy task show {task.goal_id[:SHORT_ID]} --diff"
         notes += (
-            f"The worktree lacks edits that can't land, in {first_names(paths, _NAMED)}. See: {remedy}",
+            f"The worktree lacks edits that can't be kept, in {first_names(paths, _NAMED)}. See: {remedy}",
         )
     command = await asyncio.to_thread(_install_conversation, stored, worktree.path, task.directory)
     if command:

@@ -122,9 +122,9 @@ class Steering:
         data, remedies = self.settings.data, dict[Worktree, str]()
         for member in related_jobs(job, await self.fleet.jobs().jobs()):
             remedies[Worktree.of_job(data, member.job_id)] = "To keep them, commit them to a branch"
-            for task_id, state in member.tasks.items():
+            for state in member.tasks.values():
                 remedies[Worktree.of_task(data, state.task)] = (
-                    f"Hand them back: convoy retry {task_id[:SHORT_ID]}"
+                    f"Hand them back: convoy retry {state.task.goal_id[:SHORT_ID]}"
                 )
         for worktree in filter(remedies.__contains__, Worktree.all_in(data)):
             with suppress(BadInput):  # a worktree that can't be read is no reason to refuse
@@ -137,7 +137,7 @@ class Steering:
     async def _stop(self, state: TaskState) -> TaskState:
         if not state.status.is_open:
             return state
-        self.on_note(f"Stopping the agent of task {state.task.task_id[:SHORT_ID]}…")
+        self.on_note(f"Stopping the agent of task {state.task.goal_id[:SHORT_ID]}…")
         return (await cancel_task(self.fleet, state.task.task_id, "taken over")).state
 
     async def _hand_back(self, state: TaskState) -> TaskState | None:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -33,6 +34,12 @@ class OpenConflict:
     """When the wait ends, in milliseconds since the epoch; 0: never."""
     proposal: int = -1
     """The proposal's offset on `proposals`; -1 if it is unknown."""
+    goal_id: str = ""
+    """Empty if it belongs to no job."""
+
+    @property
+    def shown_id(self) -> str:
+        return (self.goal_id or self.task_id)[:SHORT_ID]
 
 
 async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
@@ -83,11 +90,12 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
         path=state.task.path,
         deadline=max(0, state.deadline),
         proposal=state.former.proposal if state.former else -1,
+        goal_id=state.task.goal_id,
     )
 
 
 def find_conflict(conflicts: Sequence[OpenConflict], wanted: str | None) -> OpenConflict:
-    """Return the conflict of a file, or of the task whose id begins with `wanted`; the only one for None.
+    """Return the conflict of a file, or of a goal or task by the start of its id; the only one for None.
 
     Raises:
         BadInput: there is none, or there are several.
@@ -100,7 +108,9 @@ def find_conflict(conflicts: Sequence[OpenConflict], wanted: str | None) -> Open
     chosen = [
         conflict
         for conflict in conflicts
-        if wanted in (conflict.path, *conflict.files) or conflict.task_id.startswith(wanted)
+        if wanted in (conflict.path, *conflict.files)
+        or conflict.task_id.startswith(wanted)
+        or conflict.goal_id.startswith(wanted)
     ]
     if not chosen:
         raise BadInput(

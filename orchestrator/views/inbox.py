@@ -174,7 +174,7 @@ class Inbox:
                 if task.state.open_question:
                     return f'convoy answer {goal_id(task.state.task)[:SHORT_ID]} "…"'
                 if awaits_resolution(task.state):
-                    return f"convoy conflicts show {task.state.task.task_id[:SHORT_ID]}"
+                    return f"convoy conflicts show {goal_id(task.state.task)[:SHORT_ID]}"
         for view in self.open_views:
             if view.decisions:
                 return f"convoy task show {view.decisions[0].task_id[:SHORT_ID]} --diff"

@@ -238,9 +238,9 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     yield from (short_line(str(trouble)) for trouble in troubles_of(job) if trouble.status.is_open)
     yield from (describe_activity(state, activity) for state, activity in agents)
     yield from (f"Waiting for {_describe_work(task)}. See `convoy tasks`" for task in _tasks_for_workers(job))
-    for task_id, state in job.tasks.items():
+    for state in job.tasks.values():
         if state.open_question:
-            yield f'An agent waits for: convoy answer {task_id[:SHORT_ID]} "…"'
+            yield f'An agent waits for: convoy answer {state.task.goal_id[:SHORT_ID]} "…"'
     for decision in open_decisions(job):
         what = "new version" if decision.rejection else "split vote"
         yield f"A {what} waits for you. See `convoy task show {decision.task_id[:SHORT_ID]}`"

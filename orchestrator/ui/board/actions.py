@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 from codeconvoy.orchestrator.actions.apply import (
     ApplyOptions,
@@ -78,6 +79,15 @@ async def retry_job(visit: Visit, form: Form) -> ActionResult:
     message = "The job has succeeded: nothing is left to do." if job.ended else "The job goes on."
     retry = partial(Steering.retry, wanted=job.job_id, budget=form.amount("budget"))
     return await _steer(visit, retry, message)
+
+
+async def update_result(visit: Visit, form: Form) -> ActionResult:
+    job = await visit.job()
+    update = partial(Steering.update, wanted=job.job_id, here=Path.cwd())
+    continuation = await _steer_checked(visit, update)
+    if continuation.successor is None and continuation.job.ended:
+        return ActionResult("The result is up to date.", job_url(continuation.job_id))
+    return ActionResult("This job updates the result.", job_url(continuation.job_id), leaves_page=True)
 
 
 async def give_rule(visit: Visit, form: Form) -> ActionResult:
@@ -227,10 +237,11 @@ def _landed(what: str, workspace: str, answer: Answer, published: str) -> Action
         reason = f"it was not accepted: {answer.reason}\n{answer.check_output}".strip()
         raise BadInput(what, reason, "Nothing was changed")
     url = change_url(workspace, answer.change) if answer.change else "/"
-    return ActionResult(f"Landed, {published}.", url, leaves_page=True)
+    return ActionResult(f"Accepted, {published}.", url, leaves_page=True)
 
 
-async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
+async def _steer_checked(visit: Visit, steer: Steer) -> Continuation:
+    """Steer a job. One that continues it has to be a job that this board may start."""
 
     async def checked(steering: Steering) -> Continuation:
         continuation = await steer(steering)
@@ -238,7 +249,11 @@ async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
             visit.options.check_job(continuation.successor)
         return continuation
 
-    continuation = await visit.control.steer(checked)
+    return await visit.control.steer(checked)
+
+
+async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
+    continuation = await _steer_checked(visit, steer)
     state, url = continuation.state, job_url(continuation.job_id)
     if continuation.is_in_new_job:
         subject = "the task" if state else "the unfinished tasks"

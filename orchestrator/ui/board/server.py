@@ -46,6 +46,7 @@ ACTIONS: Mapping[str, Action] = {
     "/new": actions.start_job,
     "/jobs/{job}/cancel": actions.cancel_job,
     "/jobs/{job}/retry": actions.retry_job,
+    "/jobs/{job}/update": actions.update_result,
     "/jobs/{job}/rule": actions.give_rule,
     "/jobs/{job}/pilot": actions.accept_pilot,
     "/jobs/{job}/apply": actions.apply_job,

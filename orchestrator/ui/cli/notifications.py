@@ -60,7 +60,7 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
         yield Notification(f"{job.job_id}/pilot", "decision", f"{name}: the pilot is done", commands)
     for task_id, question in view.questions.items():
         if job.tasks[task_id].status is TaskStatus.ASKING:  # else the job does not wait for the answer
-            command = f'convoy answer {task_id[:SHORT_ID]} "…"'
+            command = f'convoy answer {job.tasks[task_id].task.goal_id[:SHORT_ID]} "…"'
             key = f"{task_id}/question/{question.number}"
             yield Notification(key, "question", f"{name} asks: {question.text}", (command,))
     for task_id in (decision.task_id for decision in view.decisions):

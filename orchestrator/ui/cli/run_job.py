@@ -43,7 +43,8 @@ def run_spec(
             workspace = await workspace_of(fleet, job.preview, begun)
             if preamble.is_brief:
                 imported = await fleet.jobs().imported(begun) if workspace else None
-                _show_briefly(preamble, job.preview, begun, imported.start if imported else "")
+                start = imported.start if imported else ""
+                _show_briefly(preamble, job.preview, begun, start, carries=await _carries(fleet, begun))
                 if imported and imported.behind:
                     preamble.note(imported.behind)
             else:
@@ -118,14 +119,25 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
         stdout().print(job_id)
 
 
-def _show_briefly(preamble: Preamble, job_preview: Preview, job_id: str, start: str) -> None:
-    """Print one line on a new job. `start` names its branch, and why it is that one."""
+async def _carries(fleet: Fleet, job_id: str) -> bool:
+    job = await fleet.jobs().job(job_id)
+    return job is not None and bool(job.following.pending or job.following.wave)
+
+
+def _show_briefly(
+    preamble: Preamble, job_preview: Preview, job_id: str, start: str, *, carries: bool
+) -> None:
+    """Print one line on a new job. `start` names its branch, and why it is that one.
+
+    If the job `carries` earlier goals to that branch, the reason is never cut off.
+    """
     line = f"Job {job_id[:SHORT_ID]} {start or 'has started'}"
-    if one_row(line) != line:
+    shown = plain(line) if carries else one_row(line)
+    if shown != line:
         preamble.note(Routine(line))
     if directory := job_preview.spec.directory:
         preamble.note(Routine(f"Agents, prepare and the check start in {directory}/"))
-    preamble.note(one_row(line))
+    preamble.note(shown)
     if skipped := job_preview.skipped:
         preamble.note(
             f"Skipped {counted(len(skipped), 'file')}, such as {skipped[0].path}: {skipped[0].reason}"

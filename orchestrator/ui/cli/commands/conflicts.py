@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.actions.resolutions import Choice
 from codeconvoy.orchestrator.actions.resolve import Resolved, resolve
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -71,7 +71,7 @@ def list_conflicts(output: OutputOption = Output.TEXT) -> None:
         return
     rows = [
         (
-            conflict.task_id[:SHORT_ID],
+            conflict.shown_id,
             conflict.workspace,
             plain(files_of(conflict)),
             when(conflict.deadline) if conflict.deadline else "-",
@@ -157,7 +157,7 @@ def resolve_conflict(
 ) -> None:
     """Resolve a conflict.
 
-    The exit code is 0 if your resolution has landed, else 1.
+    The exit code is 0 if your resolution is accepted, else 1.
 
     ```sh
     convoy conflicts resolve src/app.py --take theirs

@@ -48,7 +48,7 @@ def run(
     directory, and the result is one branch.
 
     If no fleet is running, one is started, and stops when it is idle. On such a fleet, Ctrl-C cancels the job
-    and publishes the changes that have landed. `convoy retry` continues the job.
+    and publishes the changes that are ready. `convoy retry` continues the job.
 
     Goals take their defaults from convoy.toml, which `convoy init` writes. Options override both convoy.toml
     and a job file.

@@ -72,7 +72,8 @@ def _last_rows(view: JobView, inbox: Inbox | None, goals: Sequence[GoalView]) ->
         return [("next", command) for command in view.next_commands.values()][:1]
     own = {goal.goal_id for goal in goals}
     rows = list(next_rows(inbox, own))
-    if any(goal.awaits_apply and goal.goal_id not in own for goal in inbox.goals):
+    others = (goal for goal in inbox.goals if goal.goal_id not in own)
+    if any(goal.awaits_apply or goal.state.is_pending for goal in others):
         rows.insert(0, ("result", f"for {one_line(inbox.branch)}, with other jobs: {inbox.progress}"))
     return rows
 

@@ -51,7 +51,7 @@ def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
         yield "sent back", f"{counted(job.tally.failed_checks, 'change')} that broke the check"
     yield from _check_rows(job, gate)
     for state in view.left_in_queue:
-        yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.task_id[:SHORT_ID]}"
+        yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.goal_id[:SHORT_ID]}"
     if (published := job.published) is None:
         return
     withheld = counted(published.withheld, "more change")

@@ -45,12 +45,12 @@ def requests_of(view: JobView) -> list[Request]:
         diff = f"convoy diff {job}"
         commands = (f'{diff}, and convoy tell {job} "RULE"', f"convoy approve {job}, or convoy cancel {job}")
         requests.append(Request("The pilot is done, and the campaign waits for you", (status,), commands))
-    for task_id, state in view.job.tasks.items():
+    for state in view.job.tasks.values():
         if state.status is TaskStatus.ASKING and state.question is not None:
             requests.append(request_of_question(state))
         elif awaits_resolution(state):
             heading = f"“{subject_of(state.task)}” conflicts with other work"
-            show = f"convoy conflicts show {task_id[:SHORT_ID]}"
+            show = f"convoy conflicts show {goal_id(state.task)[:SHORT_ID]}"
             requests.append(Request(heading, (short_form(state.why),), (show,)))
     return requests
 

@@ -10,8 +10,10 @@ import pytest
 from codeconvoy.orchestrator.actions.applied_branches import find_applied_branches
 from codeconvoy.orchestrator.ui.cli.commands import clean
 from codeconvoy.schemas.job_facts import JobStatus
+from tests.support.agents.shop_agent import FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs
+from tests.support.worlds.goal_jobs import goal_jobs
 
 
 @pytest.fixture
@@ -57,3 +59,26 @@ def test_it_is_deleted_only_with_consent(jobs, tmp_path, monkeypatch, typed, yes
     monkeypatch.setattr("sys.stdin", io.StringIO(typed))
     clean.clean(yes=yes)
     assert (git(jobs.repo, "branch", "--list", "convoy/*") == "") is is_deleted
+
+
+def test_the_branches_that_carries_have_left_go_with_the_last_one_unless_a_person_has_added_to_them(tmp_path):
+    repo = repository(tmp_path / "shop", FILES)
+    commit(repo, {"mine": b"first\n"}, "My own work")
+    with goal_jobs(repo, ShopAgent(), "") as jobs:
+        ended = [jobs.run("sign bob")]
+        for name in (b"ann", b"eve"):
+            commit(repo, {"list": b"names: %s\n" % name}, "Sign the list")
+            ended.append(jobs.update(ended[-1]))
+        first, second, last = (job.published.branch for job in ended)
+
+        def offered() -> set[str]:
+            return {found.name for found in find_applied_branches(ended, jobs.fleet.cache)}
+
+        assert offered() == set()
+        git(repo, "merge", last)
+        assert offered() == {first, second, last}
+        git(repo, "branch", "--delete", last)
+        git(repo, "switch", first)
+        commit(repo, {"idea": b"x"})
+        git(repo, "switch", "main")
+        assert offered() == {second}

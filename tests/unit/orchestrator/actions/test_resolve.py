@@ -175,6 +175,12 @@ def test_a_conflict_is_named_by_its_file_or_task() -> None:
             find_conflict(found, wanted)
 
 
+def test_a_conflict_of_a_follow_up_is_named_by_its_goal() -> None:
+    conflict = OpenConflict("w", "j", "5ec0d000-task", 2, "", goal_id="f1257000-goal")
+    assert conflict.shown_id == "f1257000"
+    assert find_conflict([conflict], conflict.shown_id) is conflict
+
+
 def opened_trees(base: Files, ours: Files, theirs: Files) -> LoadedConflict:
     """The conflict of a proposal (theirs) with what the workspace holds by now."""
     old, now, new = (

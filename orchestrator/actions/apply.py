@@ -15,7 +15,7 @@ import pygit2
 
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, checked_spec
 from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan, describe_commits, plan_apply
-from codeconvoy.orchestrator.actions.project.merging import Merge, MergeTarget
+from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.lookup import related_jobs
 from codeconvoy.orchestrator.views.result_commit import result_commit
-from codeconvoy.orchestrator.views.titles import first_line, job_title, short_goal
+from codeconvoy.orchestrator.views.titles import first_line, job_title, result_title, short_goal
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
@@ -240,7 +240,7 @@ class PendingApply:
     @property
     def _title(self) -> str:
         joined = {job.job_id for job in self.changes.joined}
-        title = job_title(next(job for job in self.changes.jobs if job.job_id not in joined), title_of)
+        title = result_title(next(job for job in self.changes.jobs if job.job_id not in joined), title_of)
         prefix = ("Undo: " if self.is_undone else "Undo a part of: ") if self._only_undoes else ""
         return trailers.one_line(prefix + title, trailers.MAX_SUBJECT)
 
@@ -266,7 +266,9 @@ class PendingApply:
         )
         return self._finish(ApplyOutcome.SQUASHED, what, len(commits), conflicts, *verdict)
 
-    def _approve(self, merge: Merge, what: str, options: ApplyOptions, *, can_update: bool) -> Sequence[str]:
+    def _approve(
+        self, merge: TrialMerge, what: str, options: ApplyOptions, *, can_update: bool
+    ) -> Sequence[str]:
         """Raise `BadInput` unless the merge may be made. Return sentences on a check that has run."""
         try:
             return self._judge(merge, what, options)
@@ -277,7 +279,7 @@ class PendingApply:
                 refused.field, refused.reason, f"Nothing was changed. {refused.bypass}"
             ) from refused
 
-    def _judge(self, merge: Merge, what: str, options: ApplyOptions) -> Sequence[str]:
+    def _judge(self, merge: TrialMerge, what: str, options: ApplyOptions) -> Sequence[str]:
         if merge.tree is None:
             if options.leaves_conflicts:
                 return ()
@@ -294,7 +296,7 @@ class PendingApply:
     def _is_checked(self, options: ApplyOptions) -> bool:
         return options.check is not None and checked_spec(self.changes) is not None
 
-    def _commit(self, merge: Merge, *, must_match: bool) -> tuple[ApplyOutcome, Sequence[str]]:
+    def _commit(self, merge: TrialMerge, *, must_match: bool) -> tuple[ApplyOutcome, Sequence[str]]:
         """Merge the result. If that would bring unwanted commits, copy the others, or else squash them."""
         plan = self.plan
         if not self.squash and plan.base is None:
@@ -354,6 +356,8 @@ async def prepare_changes(
         short = running.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} is still {running.status}", f"Wait for it: convoy watch {short}")
     short, view = changes.latest.job_id[:SHORT_ID], changes.workspace
+    if not changes.own and changes.not_carried:
+        raise BadInput("result", f"its work was {changes.not_carried}", "Apply it after that")
     if view is None or not changes.own:
         raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
     if view.published and any(is_undo(own) and own.number > view.published.change for own in changes.own):

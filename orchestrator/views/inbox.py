@@ -34,7 +34,7 @@ from codeconvoy.schemas.results import PullRequestLink
 
 
 @dataclass(frozen=True)
-class Inbox:
+class BranchInbox:
     """The result of one branch at one moment. Its texts are not escaped."""
 
     repository: str
@@ -154,7 +154,8 @@ class Inbox:
                 f"convoy {'retry' if self.is_idle else 'watch'} {self.open_views[-1].job.job_id[:SHORT_ID]}"
             )
         stopped = [goal for goal in self.goals if goal.state is ResultState.STOPPED]
-        if self.problem or any(goal.job is self.job for goal in stopped):
+        has_stopped = bool(self.problem) or any(goal.job is self.job for goal in stopped)
+        if has_stopped and self.job.refusal is None:  # a refused job has left nothing to continue
             return self._continue(self.job)
         # A goal that has stopped in an earlier job does not hold back the work that came after it.
         if command := self._apply_command():
@@ -203,7 +204,7 @@ class Inbox:
         return [job for job in jobs if job.job_id in waiting or not job.ended]
 
 
-def inbox_json(inbox: Inbox) -> dict[str, Any]:
+def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
     return {
         "repository": inbox.repository,
         "branch": inbox.branch,
@@ -214,13 +215,13 @@ def inbox_json(inbox: Inbox) -> dict[str, Any]:
     }
 
 
-async def read_inbox(fleet: Fleet, directory: Path) -> Inbox | None:
+async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:
     """Return the result of the branch that is checked out in a directory; None if it has had no job."""
     inboxes = await read_inboxes(fleet, await fleet.jobs().jobs(), directory)
     return next((inbox for inbox in inboxes if inbox.is_current), None)
 
 
-async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = None) -> Inbox | None:
+async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
     """Return the result that a job is part of; None if it was refused, or only plans."""
     repository = job.spec.repository if job.spec else ""
     jobs = [
@@ -229,22 +230,24 @@ async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = No
     return by_job(await read_inboxes(fleet, jobs, directory)).get(job.job_id)
 
 
-def by_job(inboxes: Sequence[Inbox]) -> Mapping[str, Inbox]:
+def by_job(inboxes: Sequence[BranchInbox]) -> Mapping[str, BranchInbox]:
     return {view.job.job_id: inbox for inbox in inboxes for view in inbox.views}
 
 
-def goals_now(view: JobView, inbox: Inbox | None) -> list[GoalView]:
+def goals_now(view: JobView, inbox: BranchInbox | None) -> list[GoalView]:
     """Return the goals of a job: as they are in its result, if that is known."""
     known = inbox.goals_of_job(view.job.job_id) if inbox else []
     return known or goals_of(view)
 
 
-def main_inbox(inboxes: Sequence[Inbox]) -> Inbox | None:
+def main_inbox(inboxes: Sequence[BranchInbox]) -> BranchInbox | None:
     """Return the result that a command without an id means: the current branch's, or else the latest."""
     return next((inbox for inbox in inboxes if inbox.is_current), next(iter(inboxes), None))
 
 
-async def read_inboxes(fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None) -> list[Inbox]:
+async def read_inboxes(
+    fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None
+) -> list[BranchInbox]:
     """Return the results of the branches that some jobs work for. That of the first job comes first.
 
     Args:
@@ -275,7 +278,7 @@ def _assemble(
     views: Sequence[JobView],
     known: Mapping[str, WorkspaceResult],
     current: UserBranch | None,
-) -> Inbox:
+) -> BranchInbox:
     """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
     repository = UserRepository(branch.repository)
     names = dict.fromkeys(name for view in views for name in _workspace_names(view.job) if name in known)
@@ -286,7 +289,7 @@ def _assemble(
     }
     history = follow_goals(views, workspaces, branch.name)
     checked_out = repository.current_branch()
-    return Inbox(
+    return BranchInbox(
         repository=branch.repository,
         branch=branch.name,
         is_current=repository.is_local and branch == (current or checked_out),

@@ -17,7 +17,9 @@ from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, late
 from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.carrying import describe_lacking
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
@@ -85,10 +87,17 @@ class JobChanges:
             f"Job {job_id} has not finished its work ({end}): convoy retry {job_id}"
             for job_id, end in unfinished
         ]
+        if lacking := self.not_carried:
+            notes.insert(0, f"Work was {lacking}")
         published = self.workspace.published.change if self.workspace and self.workspace.published else 0
         if withheld := sum(change.number > published for change in self.own):
             notes.append(f"The result branch lacks {counted(withheld, 'change')}: convoy publish {short}")
         return notes
+
+    @property
+    def not_carried(self) -> str:
+        """A phrase on the kept goals that are still in an older result; empty if there are none."""
+        return describe_lacking(Step(self.latest)) if has_work_left(self.latest) else ""
 
     def _unfinished(self) -> Iterator[JobState]:
         """Yield the jobs that have not succeeded, unless later ones have taken over all that they left."""

@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.schemas.job.carrying import own_units
 from codeconvoy.schemas.job.ends import count_of_done
 from codeconvoy.schemas.job.stages import GOAL
-from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import BRANCH_CHANGE
@@ -25,6 +25,7 @@ _SUBJECTS = _SUBJECTS_WITH_PATH | {
     "preflight": "preflight",
     "plan": "plan",
     "find": "finder",
+    "carry": "{goal}",
 }
 _TITLES = {
     "edit": "{about}",
@@ -32,6 +33,7 @@ _TITLES = {
     "arbitration": "Arbitration: {about}",
     "tests": "Tests: {goal}",
     "preflight": "Preflight",
+    "carry": "Carry: {about}",
 }
 
 
@@ -109,5 +111,18 @@ def job_title(job: JobState, title_of: Callable[[str], str] = first_line) -> str
         return job.job_id
     goals = [task.goal for task in job.spec.tasks if task.goal]
     others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
-    title = title_of(goal_of(job.spec)) or job.job_id
+    return _with_others(title_of(goal_of(job.spec)) or job.job_id, others)
+
+
+def result_title(job: JobState, title_of: Callable[[str], str]) -> str:
+    """Return the title of a job's result. If the job has carried goals, it names those and its own."""
+    units = [unit for unit in job.units.values() if unit.authors and unit.stage is Stage.DONE]
+    tasks = [job.tasks[unit.authors[0]].task for unit in units]
+    goals = list(dict.fromkeys(task.goal for task in tasks if task.goal))
+    if not (goals and any(task.carried for task in tasks)):
+        return job_title(job, title_of)
+    return _with_others(title_of(goals[0]), len(goals) - 1)
+
+
+def _with_others(title: str, others: int) -> str:
     return f"{title}, and {counted(others, 'more goal')}" if others > 0 else title

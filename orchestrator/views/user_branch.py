@@ -7,7 +7,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 
 import pygit2
@@ -102,12 +102,14 @@ class UserRepository:
             return BranchStanding()
         tip = self._commit(f"refs/heads/{workspace.base.branch}")
         results = (tip, self._commit(published.commit))
+        compare = partial(_compare, self._name, workspace.name, workspace.base.commit, results)
         try:
-            if next_base and contains(self._repo, head, next_base):
-                earlier = _compare(self._name, workspace.name, workspace.base.commit, results, next_base)
-                if earlier.is_complete:
-                    return earlier.standing
-            return _compare(self._name, workspace.name, workspace.base.commit, results, head).standing
+            if not (self._commit(next_base) and (earlier := compare(next_base)).is_complete):
+                return compare(head).standing
+            if contains(self._repo, head, next_base):
+                return earlier.standing
+            # What the branch lacks now was applied once, so the user has removed it, and no job carries it.
+            return BranchStanding(compare(head).standing.applied, is_discarded=True)
         except _GIT_ERRORS:  # a shallow or partial clone; `convoy apply` names the cause
             return BranchStanding(is_discarded=tip is None)
 

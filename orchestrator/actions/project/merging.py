@@ -37,7 +37,7 @@ _CHECK_TRAILER = re.compile(rb"^Convoy-Check: .*\n", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
-class Merge:
+class TrialMerge:
     """A merge into `HEAD` that has been worked out, and has changed nothing yet."""
 
     commit: str
@@ -75,7 +75,7 @@ class MergeTarget:
         """Get a commit from another repository. No ref changes."""
         self._git("fetch", *FETCH, "--", repository, commit)
 
-    def work_out(self, commit: str, base: str | None) -> Merge:
+    def work_out(self, commit: str, base: str | None) -> TrialMerge:
         """Return what merging a commit would give, unless it would touch uncommitted work."""
         self._check_untouched(commit, base)
         ours = self._child_of(base, self.head) if base else self.head
@@ -86,11 +86,11 @@ class MergeTarget:
         except GitFailed:  # git before 2.39; libgit2 knows none of the user's merge drivers
             merged = self.repo.merge_commits(pygit2.Oid(hex=ours), pygit2.Oid(hex=theirs))
             conflicts = conflicts_of(merged)
-            return Merge(commit, base, None if conflicts else merged.write_tree(self.repo), conflicts)
+            return TrialMerge(commit, base, None if conflicts else merged.write_tree(self.repo), conflicts)
         status, tree, *paths = output.rstrip("\0").split("\0")
-        return Merge(commit, base, pygit2.Oid(hex=tree) if status == "1" else None, paths)
+        return TrialMerge(commit, base, pygit2.Oid(hex=tree) if status == "1" else None, paths)
 
-    def merge(self, merge: Merge, message: str, *, must_match: bool) -> list[str]:
+    def merge(self, merge: TrialMerge, message: str, *, must_match: bool) -> list[str]:
         """Merge a commit, by a fast-forward if git's settings allow one. Return the files that conflict.
 
         With `must_match`, only the tree that was worked out is committed.
@@ -106,7 +106,7 @@ class MergeTarget:
             self._commit_staged(merge, "--no-edit", must_match=must_match)
         return conflicts
 
-    def squash(self, merge: Merge, message: str, *, must_match: bool) -> list[str]:
+    def squash(self, merge: TrialMerge, message: str, *, must_match: bool) -> list[str]:
         """Do what `merge` does, as one commit with a single parent."""
         self._git("var", "GIT_COMMITTER_IDENT")  # fails without an identity, before a file has changed
         self._check_untouched(merge.commit, merge.base)
@@ -122,7 +122,7 @@ class MergeTarget:
             self._commit_staged(merge, "--allow-empty", "-F", str(file), must_match=must_match)
         return conflicts
 
-    def rebase(self, merge: Merge, commits: Sequence[pygit2.Commit]) -> bool:
+    def rebase(self, merge: TrialMerge, commits: Sequence[pygit2.Commit]) -> bool:
         """Add copies of these commits, if they lead to the tree of the merge. Return whether they do."""
         trees = picked_trees(self.repo, commits, self.head)
         if trees is None or trees[-1] != merge.tree:
@@ -153,7 +153,7 @@ class MergeTarget:
         """Return a commit with the files of another one, so that git takes `base` as the merge base."""
         return scratch_commit(self.repo, self.repo[commit].peel(pygit2.Tree).id, [base])
 
-    def _commit_staged(self, merge: Merge, *options: str, must_match: bool) -> None:
+    def _commit_staged(self, merge: TrialMerge, *options: str, must_match: bool) -> None:
         # A setting such as `branch.NAME.mergeOptions` applies only to the real merge.
         if must_match and self._git("write-tree").strip() != str(merge.tree):
             self._git("reset", "--merge")

@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
 from codeconvoy.orchestrator.client.launches import Launch, Launches
 from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.client.steering import Steering
-from codeconvoy.orchestrator.views.inbox import Inbox, read_inbox, read_inbox_of
+from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job, find_job_or_task
 from codeconvoy.schemas import ids
@@ -108,14 +108,14 @@ class Delegate(AsyncClient):
         known = {report.job_id for report in reports}
         return [launch for launch in self._launches.unfinished() if launch.job_id not in known]
 
-    async def current_result(self) -> Inbox | None:
+    async def current_result(self) -> BranchInbox | None:
         """Return the result of the branch that is checked out in the project."""
         if not self._control.may_have_jobs:
             return None
         async with self._control.visit() as visit:
             return await read_inbox(visit.fleet, self._directory)
 
-    async def result_of(self, report: JobReport) -> Inbox | None:
+    async def result_of(self, report: JobReport) -> BranchInbox | None:
         """Return the result that a job is part of, if it has ended."""
         if not report.has_ended:
             return None

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.mcp.delegate import Launched
 from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, progress
 from codeconvoy.orchestrator.views.history.history import Causes
-from codeconvoy.orchestrator.views.inbox import Inbox
+from codeconvoy.orchestrator.views.inbox import BranchInbox
 from codeconvoy.orchestrator.views.job_report import JobReport, OpenQuestion
 from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.result_goals import most_urgent
@@ -73,7 +73,7 @@ class ToolResults:
         reports: Sequence[JobReport],
         launches: Sequence[Launch],
         offset: int,
-        inbox: Inbox | None = None,
+        inbox: BranchInbox | None = None,
     ) -> Json:
         cut: list[str] = []
         jobs = [
@@ -93,7 +93,7 @@ class ToolResults:
         own = {"jobs": len(reports), "next_command": inbox and inbox.next_command, "cut": cut}
         return _result(own, data)
 
-    def _inbox(self, inbox: Inbox, cut: list[str]) -> Json:
+    def _inbox(self, inbox: BranchInbox, cut: list[str]) -> Json:
         goals = inbox.kept_goals
         if len(goals) > GOALS:
             cut.append(f"{len(goals) - GOALS:,} more goals of the result: call status with their job")
@@ -112,7 +112,7 @@ class ToolResults:
         } | ({"problem": self._text(inbox.problem, TEXT_BYTES)} if inbox.problem else {})
 
     def job(
-        self, report: JobReport, offset: int = 0, notes: Sequence[str] = (), inbox: Inbox | None = None
+        self, report: JobReport, offset: int = 0, notes: Sequence[str] = (), inbox: BranchInbox | None = None
     ) -> Json:
         """Format a job, with its most urgent goals first.
 

@@ -5,14 +5,14 @@ from collections.abc import Sequence
 from functools import partial
 
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.inbox import Inbox, read_inboxes
+from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inboxes
 from codeconvoy.orchestrator.views.user_branch import UserRepository
 
 BUSY_MS = 2_000
 """The age that results may reach while agents work, and the logs move all the time."""
 
 
-async def read_results(visit: Visit) -> Sequence[Inbox]:
+async def read_results(visit: Visit) -> Sequence[BranchInbox]:
     jobs = await visit.jobs()
     repositories = sorted({job.spec.repository for job in jobs if job.spec})
     tips = await asyncio.to_thread(lambda: [UserRepository(name).tips() for name in repositories])

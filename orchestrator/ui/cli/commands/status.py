@@ -41,7 +41,7 @@ from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row, printable
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines
 from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.inbox import Inbox, inbox_json, main_inbox, read_inboxes
+from codeconvoy.orchestrator.views.inbox import BranchInbox, inbox_json, main_inbox, read_inboxes
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
@@ -126,7 +126,7 @@ def _review(output: Output, *, has_jobs: bool) -> None:
     review()
 
 
-def _print_results(inboxes: Sequence[Inbox]) -> None:
+def _print_results(inboxes: Sequence[BranchInbox]) -> None:
     console = stdout()
     if (main := main_inbox(inboxes)) is None:
         _print_row("jobs", "none")
@@ -180,7 +180,9 @@ async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
     return await fleet.jobs().jobs()
 
 
-async def _read_results(fleet: Fleet, *, has_workers: bool) -> tuple[Sequence[JobView], Sequence[Inbox]]:
+async def _read_results(
+    fleet: Fleet, *, has_workers: bool
+) -> tuple[Sequence[JobView], Sequence[BranchInbox]]:
     """Return views of the open and the latest jobs, and the results of all branches."""
     jobs = await _read_jobs(fleet)
     shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]

@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.inbox import title_line
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.views.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.goals import ResultState
-from codeconvoy.orchestrator.views.inbox import Inbox
+from codeconvoy.orchestrator.views.inbox import BranchInbox
 from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.result_goals import InboxGoal
 from codeconvoy.schemas.errors import ConvoyError
@@ -36,7 +36,7 @@ class Review(FullScreenView):
     """Lays the review out, and turns keys into a command."""
 
     def __init__(
-        self, console: Console, inbox: Inbox, read_diff: Callable[[str], Awaitable[JobDiff]]
+        self, console: Console, inbox: BranchInbox, read_diff: Callable[[str], Awaitable[JobDiff]]
     ) -> None:
         """`read_diff` is given the id of a goal's task."""
         super().__init__(console)

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.goals import GoalView, goals_of
-from codeconvoy.orchestrator.views.inbox import Inbox, goals_now
+from codeconvoy.orchestrator.views.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState
@@ -37,7 +37,7 @@ def is_worth_review(job: JobState) -> bool:
     )
 
 
-def brief_summary(view: JobView, inbox: Inbox | None, now: int, console: Console) -> list[Text]:
+def brief_summary(view: JobView, inbox: BranchInbox | None, now: int, console: Console) -> list[Text]:
     """Return the lines that stay in the scrollback. One more is left for the offer of a review."""
     width, height = console.size
     goals = goals_now(view, inbox)
@@ -67,7 +67,9 @@ def _with_costs(goals: Sequence[GoalView], view: JobView) -> list[GoalView]:
     ]
 
 
-def _last_rows(view: JobView, inbox: Inbox | None, goals: Sequence[GoalView]) -> Iterable[tuple[str, str]]:
+def _last_rows(
+    view: JobView, inbox: BranchInbox | None, goals: Sequence[GoalView]
+) -> Iterable[tuple[str, str]]:
     if inbox is None:
         return [("next", command) for command in view.next_commands.values()][:1]
     own = {goal.goal_id for goal in goals}

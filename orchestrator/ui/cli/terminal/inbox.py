@@ -11,14 +11,14 @@ from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_question, requests_of
 from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.goals import ResultState
-from codeconvoy.orchestrator.views.inbox import Inbox
+from codeconvoy.orchestrator.views.inbox import BranchInbox
 
 REVIEW_COMMAND = "convoy status --review"
 OTHERS_SHOWN = 5
 _LEAST_GOAL_LINES = 6
 
 
-def title_line(inbox: Inbox, width: int) -> Text:
+def title_line(inbox: BranchInbox, width: int) -> Text:
     """Return the user's branch, the count of its goals, and the branch that holds the result."""
     parts = [Text(one_line(inbox.branch), "bold"), Text(inbox.progress or "no goals")]
     if inbox.result_branch:
@@ -28,7 +28,7 @@ def title_line(inbox: Inbox, width: int) -> Text:
     return line
 
 
-def inbox_lines(inbox: Inbox, now: int, width: int, height: int, *, can_review: bool) -> list[Text]:
+def inbox_lines(inbox: BranchInbox, now: int, width: int, height: int, *, can_review: bool) -> list[Text]:
     """Return the goals of a result, what its agents ask, and the next command. Goals give way to `height`."""
     below = [Text(line) for request in _requests(inbox) for line in request.splitlines()]
     below += (named_row(name, value) for name, value in _rows(inbox, now))
@@ -39,7 +39,7 @@ def inbox_lines(inbox: Inbox, now: int, width: int, height: int, *, can_review: 
     return [title_line(inbox, width), *goals, *below]
 
 
-def _requests(inbox: Inbox) -> Iterator[str]:
+def _requests(inbox: BranchInbox) -> Iterator[str]:
     for view in inbox.open_views:
         yield from map(str, requests_of(view))
     for goal in inbox.goals:
@@ -48,7 +48,7 @@ def _requests(inbox: Inbox) -> Iterator[str]:
             yield from (str(request_of_question(state)) for state in asking)
 
 
-def _rows(inbox: Inbox, now: int) -> Iterator[tuple[str, str]]:
+def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     for view in inbox.open_views or inbox.views[-1:]:
         parts = (
             f"{view.job.job_id[:SHORT_ID]} {view.status}",
@@ -66,7 +66,7 @@ def _rows(inbox: Inbox, now: int) -> Iterator[tuple[str, str]]:
     yield from next_rows(inbox)
 
 
-def next_rows(inbox: Inbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
+def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
     """Yield the next command, and the way past a stopped goal. `among` limits that to some goals' ids."""
     if inbox.next_command:
         yield "next", inbox.next_command
@@ -81,7 +81,7 @@ def next_rows(inbox: Inbox, among: Collection[str] | None = None) -> Iterator[tu
         yield "drop", f"convoy undo {stopped[0].drop_id[:SHORT_ID]}, to give up {stopped[0].dropped_part}"
 
 
-def other_lines(inboxes: Sequence[Inbox], width: int) -> Iterator[Text]:
+def other_lines(inboxes: Sequence[BranchInbox], width: int) -> Iterator[Text]:
     """Yield one line for each of the other results that wait for something."""
     pending = [inbox for inbox in inboxes if inbox.is_pending]
     has_many_repositories = len({inbox.repository for inbox in inboxes}) > 1

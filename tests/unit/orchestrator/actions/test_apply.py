@@ -38,7 +38,7 @@ from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_changes
 from codeconvoy.orchestrator.views.job_view import read_job_views
 from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.orchestrator.views.undone import undone_files
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.ids import blob_id
@@ -48,8 +48,10 @@ from codeconvoy.schemas.job_spec import JobSpec, Pipeline, RetriedTask, Retry, T
 from codeconvoy.schemas.proposals import Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from tests.support.agents import shop_agent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
+from tests.support.worlds.goal_jobs import goal_jobs
 
 FILES = {"a.txt": "one\n", "src/b.txt": "two\n", ".gitignore": "*.log\nbuild\n"}
 BOTH_WAYS = pytest.mark.parametrize("squash", [False, True], ids=["merge", "squash"])
@@ -547,3 +549,29 @@ def test_a_terminal_is_asked_about_other_jobs_and_a_script_is_told(jobs, monkeyp
         result.apply_job(job.job_id if typed else None)  # without an id, the whole result is meant
     assert texts_of(jobs.repo, "main").keys() - FILES.keys() == gets
     assert f"job {other.job_id[:8]}" in capsys.readouterr().err
+
+
+def test_the_commit_of_an_updated_result_is_named_after_its_goals(tmp_path):
+    repo = repository(tmp_path / "shop", shop_agent.FILES)
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with goal_jobs(repo, shop_agent.ShopAgent(), "") as jobs:
+        first = jobs.run("sign bob", "write b")
+        commit(repo, {"list": b"names: ann\n"}, "Sign the list")
+        jobs.wait(prepare_apply(jobs.fleet, jobs.update(first), squash=True)).apply()
+    subject = git(repo, "log", "-1", "--format=%s").strip()
+    assert subject in ("sign bob, and 1 more goal", "write b, and 1 more goal")
+
+
+def test_a_goal_that_could_not_be_carried_is_named_with_the_update(tmp_path):
+    def stubborn(task, request, files):
+        if task.carried:
+            raise AgentError("too hard")
+        return {"list": "names: bob\n"}
+
+    repo = repository(tmp_path / "shop", shop_agent.FILES)
+    with goal_jobs(repo, stubborn, "") as jobs:
+        first = jobs.run("sign bob")
+        commit(repo, {"list": b"names: ann\n"}, "Sign the list")
+        with pytest.raises(BadInput, match=r"“sign bob”.*convoy update"):
+            jobs.wait(prepare_apply(jobs.fleet, jobs.update(first)))

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.actions.retry import plan_retry, retry_task
 from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.undo import undo
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.inbox import Inbox, read_inbox, read_inboxes, read_result_changes
+from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inboxes, read_result_changes
 from codeconvoy.orchestrator.views.job_report import report_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
@@ -19,8 +19,10 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.workers.agents.contract import Edits, FileEdit
+from tests.support.agents.shop_agent import FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs
+from tests.support.worlds.goal_jobs import goal_jobs
 
 
 @pytest.fixture
@@ -32,7 +34,7 @@ def jobs(tmp_path: Path) -> Iterator[DailyJobs]:
         yield running
 
 
-def inbox_of(jobs: DailyJobs) -> Inbox:
+def inbox_of(jobs: DailyJobs) -> BranchInbox:
     jobs.wait(jobs.fleet.settle())
     return jobs.wait(read_inbox(jobs.fleet, jobs.repo))
 
@@ -177,3 +179,23 @@ def test_mcp_shows_the_same_result_and_stops_advising_an_apply(jobs):
     assert [(goal["state"], goal["now"]) for goal in shown["data"]["goals"]] == [
         ("landed, 1 file", "applied")
     ]
+
+
+def test_an_applied_goal_that_the_user_has_reset_away_is_not_ready_again(jobs):
+    branch, _ = jobs.run("a.txt", "1\n")
+    git(jobs.repo, "merge", "--ff-only", branch)
+    jobs.run("b.txt", "2\n")
+    git(jobs.repo, "reset", "--hard", "HEAD~")
+    assert states(jobs) == {"b.txt": "ready"}
+
+
+def test_a_refused_job_does_not_hold_back_the_result(tmp_path):
+    repo = repository(tmp_path / "shop", FILES)
+    commit(repo, {"mine": b"first\n"})
+    with goal_jobs(repo, ShopAgent(), "") as jobs:
+        jobs.run("write b", workspace="shared")
+        git(repo, "commit", "--amend", "-m", "In other words")
+        assert jobs.run("write c", workspace="shared").refusal is not None
+        inbox = jobs.wait(read_inbox(jobs.fleet, repo))
+    assert inbox.problem
+    assert inbox.next_command == "convoy apply"

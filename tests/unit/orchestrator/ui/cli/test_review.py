@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.ui.cli.common import print_table
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.review import Review
 from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
-from codeconvoy.orchestrator.views.inbox import Inbox
+from codeconvoy.orchestrator.views.inbox import BranchInbox
 from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.result_goals import follow_goals
@@ -34,7 +34,7 @@ def console() -> Console:
     return Console(file=io.StringIO(), width=80, height=24)
 
 
-def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) -> Inbox:
+def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) -> BranchInbox:
     """Return a result whose first goal is ready, and whose second has failed."""
     tasks = tuple(TaskSpec(role="codex", goal=goal) for goal in ("Add paging", "Rename \x1b[2J TAX"))
     world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY))
@@ -44,7 +44,7 @@ def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) ->
     states = dict(world.state.tasks.items())
     states[rename.task_id] = replace(states[rename.task_id], status=TaskStatus.FAILED, reason="too hard")
     view = JobView(replace(world.state, tasks=PersistentMap(states), status=JobStatus.PARTIAL, reason=reason))
-    return Inbox("/shop", "main", True, True, [view], follow_goals([view], {}, "main"), {})
+    return BranchInbox("/shop", "main", True, True, [view], follow_goals([view], {}, "main"), {})
 
 
 def test_the_summary_leaves_a_line_for_the_review_and_names_what_it_has_no_room_for():

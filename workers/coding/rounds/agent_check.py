@@ -27,6 +27,7 @@ from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.time_limits import (
     OVERDUE_FACTOR,
     describe_overdue,
+    is_much_cheaper,
     is_overdue,
     overdue_after,
     time_after_turn,
@@ -156,6 +157,11 @@ class AgentCheck:
             return None
         if is_deciding:
             commands = replace(commands, is_fresh=setup.fresh_check)
+        elif self.is_gated and setup.fresh_check and self.agents == 1 and due == named:
+            # Nobody shares the gate's run, so this one replaces it. Warm runs show a failure sooner there.
+            if is_much_cheaper(max(self.job.durations.values(), default=0.0), self.job.scratch_seconds):
+                return None
+            commands = replace(commands, is_fresh=True)
         elif setup.fresh_check and self.caches is not None and not await self.caches.is_trusted():
             if self.job.scratch_seconds >= self._allowance:
                 return None

@@ -27,14 +27,17 @@ class Turn:
         self.checkout = CheckoutWorld(tmp_path, {"a.py": b"x = 1\n"}).open()
         (self.checkout.path / "a.py").write_bytes(b"x = 2\n")
         self.preparations, self.runs = Preparations(tmp_path), []
+        self.from_scratch = []
 
     def check(self, check, durations, is_gated=True, scratch_seconds=0, agents=1, **setup):
         runs = self.runs
+        from_scratch = self.from_scratch
 
         class Timed(SnapshotCommands):
             async def run(self, command, tree, seconds, **options):
                 needed = int(command.split()[bool(tree.edited)])
                 runs.append((command, min(needed, seconds)))
+                from_scratch.append(self.is_fresh)
                 status = CheckOutcome.TIMED_OUT if needed > seconds else CheckOutcome.PASSED
                 return CommandOutcome(status, exit_code=int(needed > seconds), seconds=min(needed, seconds))
 
@@ -63,6 +66,15 @@ def test_a_slow_command_is_left_to_the_gate_if_there_is_one(turn, is_gated, comm
 def test_a_warm_run_is_made_if_all_of_them_cost_about_one_run_from_scratch(turn, scratch, agents, runs):
     assert turn.end(turn.check("10 10", {"": 10}, scratch_seconds=scratch, agents=agents)) is None
     assert len(turn.runs) == runs
+
+
+@pytest.mark.parametrize(
+    ("scratch", "agents", "from_scratch"), [(7, 1, [True]), (50, 1, []), (7, 3, [False]), (50, 3, [False])]
+)
+def test_a_single_agent_gets_no_run_that_the_gate_would_repeat(turn, scratch, agents, from_scratch):
+    check = turn.check("3 3", {"": 3}, scratch_seconds=scratch, agents=agents, fresh_check=True)
+    assert turn.end(check) is None
+    assert turn.from_scratch == from_scratch
 
 
 def test_the_report_of_a_command_that_is_left_out_is_not_missed(turn):

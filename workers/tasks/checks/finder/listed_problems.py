@@ -42,8 +42,17 @@ _CHAIN = re.compile(r"&&|^(?:\./|(?:ba)?sh )|\.sh\b")
 _ENTER_FOLDER = re.compile(r"\bcd \S+ *&& *")
 _HIGH_STATUS_TOOL = re.compile(r"\b(?:tsc|pylint|cargo|make|npm|pnpm|yarn|turbo|xargs|yes)\b")
 """Most tools report problems with status 1, and give up with a higher one. These may report with any."""
+_RUNNER_LOG = re.compile(
+    r"^(?:npm (?:error|ERR!) (?:Lifecycle script|code \d|path |workspace |location |command )"
+    r"|\w*make\S*: \*\*\* \[|error Command failed with exit code|\W*ELIFECYCLE|\$ ).*",
+    re.MULTILINE,
+)
+"""A task runner only repeats the status of its tool."""
 _HARMLESS_LOG = re.compile(
-    r"^(?:\W*(?:npm )?(?:warn|notice)|\w*make\S*: \*\*\* \[).*", re.IGNORECASE | re.MULTILINE
+    r"^(?:\W*(?:npm )?(?:warn|notice)|level=(?:warn|info)|\(node:\d+\) |\(Use `node "
+    r"|\S+:\d+: \w*Warning: .*(?:\n  )?"
+    r"| *(?:Building|Built|Installed|Uninstalled|Resolved|Audited|Bytecode compiled) ).*",  # uv run
+    re.IGNORECASE | re.MULTILINE,
 )
 _OWN_PIPE = (
     "If that is how its tool reports the problems that the filter drops, write `(TOOL 2>&1 || true) | …`"
@@ -112,6 +121,8 @@ class FinderRun:
     """The files of the repository that it has changed in its copy."""
     pipes: Sequence[Sequence[int]] = ()
     """The statuses of the commands of each pipe, as far as the shell has reported them."""
+    lacks_program: bool = False
+    """A program could not start, and the finder has ignored that."""
     packages: Mapping[str, str] = field(default_factory=dict)
     """The name of the npm package in each folder that has one."""
 
@@ -176,7 +187,8 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
         _require_whole_pipe(run, stderr, has_stopped)
         # The total of a tool also counts the problems that a filter drops.
         if not (total and _excludes(run)) or _first_place(stdout, paths.resolver()):
-            _require_clean_run(run, sections if reported is None else [], stderr, paths)
+            complaints = _RUNNER_LOG.sub("", stderr) if run.pipes else stderr
+            _require_clean_run(run, sections if reported is None else [], complaints, paths)
             if total:
                 raise UnreadableFinder(f"its own total is {total:,}, but it named no problem", _FORMATS)
     problems.sort(key=lambda problem: (problem.path, problem.line))
@@ -224,6 +236,9 @@ def _has_stopped(output: str) -> bool:
 
 
 def _require_no_crash_in_pipe(run: FinderRun, stderr: str) -> None:
+    if run.lacks_program:
+        reason = f"a program before `|| true` could not start{_quote(stderr)}"
+        raise UnreadableFinder(reason, "Install it with `prepare`, or remove it from the finder")
     for statuses in run.pipes:
         if any(status >= _FIRST_SHELL_STATUS and status != _BROKEN_PIPE for status in statuses):
             raise UnreadableFinder(_describe_pipe(statuses, stderr))
@@ -233,7 +248,7 @@ def _require_whole_pipe(run: FinderRun, stderr: str, has_stopped: bool) -> None:
     """Refuse an empty list if a command of a pipe may have given up."""
     command = without_quotes(run.command)
     highest = max(_NO_MATCH) if _HIGH_STATUS_TOOL.search(command) else 1
-    has_complained = bool(_HARMLESS_LOG.sub("", stderr).strip())
+    has_complained = bool(_HARMLESS_LOG.sub("", _RUNNER_LOG.sub("", stderr)).strip())
     for statuses in run.pipes:
         *tools, last = statuses
         is_broken = _BROKEN_PIPE in tools and last <= 1 and "yes" not in command.split()

@@ -32,6 +32,7 @@ from codeconvoy.workers.tasks.checks.finder.shell import (
     STATUSES,
     STDERR,
     STDOUT,
+    ignores_missing_program,
     read_statuses,
     shell_script,
 )
@@ -123,6 +124,7 @@ class SandboxFinders(Finders):
             reports=written.reports,
             rewritten=written.rewritten,
             pipes=read_statuses(written.texts[STATUSES]),
+            lacks_program=ignores_missing_program(written.texts[STATUSES]),
             packages=written.packages,
         )
 

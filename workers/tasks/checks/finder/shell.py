@@ -14,11 +14,23 @@ STATUSES = ".finder-statuses"
 """Files in the home. The sandbox joins both streams and keeps only their end, so each goes to a file."""
 
 _REDIRECT = f"pwd -P >~/{FOLDER}; exec >>~/{STDOUT} 2>>~/{STDERR}"
-_REPORT_STATUSES = f"""trap 'echo "${{PIPESTATUS[*]}}" >>~/{STATUSES}' DEBUG EXIT"""
+_REPORT_STATUSES = f"""
+convoy_report='echo "${{PIPESTATUS[*]}} before ${{BASH_COMMAND:0:7}}" >>~/{STATUSES}'
+convoy_level=none
+trap "$convoy_report"'
+  if [ $convoy_level != $BASH_SUBSHELL ]; then convoy_level=$BASH_SUBSHELL; trap "$convoy_report" EXIT; fi
+' DEBUG
+set -T""".strip()
+"""Reports before each command, and at the end of each subshell, which does not inherit the trap for that."""
+_LIKE_SH = r"""
+[ "$(echo {a,b})" = 'a b' ] || set -- "$@" +B
+[ "$(echo '\t')" = '\t' ] || set -- "$@" -O xpg_echo""".strip()
+"""The options with which bash treats braces and backslashes as this /bin/sh does."""
 _QUOTED = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|`[^`]*`|\\.|\$\{[^}]*\}|\$\(\(.*?\)\)|[<>][&|]""", re.S)
 _COMMENT_OR_QUOTED = re.compile(rf"(?P<comment>(?<!\S)#[^\n]*)|{_QUOTED.pattern}", re.S)
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
-_PIPE_STATUSES = re.compile(r"^\d{1,3}(?: \d{1,3})+$", re.MULTILINE)
+_PIPE_STATUSES = re.compile(r"^(\d{1,3}(?: \d{1,3})+) before ", re.MULTILINE)
+_IGNORED_ABSENCE = re.compile(r"^12[67] before (?:true|:|exit 0)$", re.MULTILINE)
 
 
 def without_quotes(command: str) -> str:
@@ -31,11 +43,17 @@ def has_pipe(command: str) -> bool:
 
 
 def shell_script(command: str) -> str:
-    """Return the script for /bin/sh. A command with a pipe goes to bash, if that is installed."""
-    if not has_pipe(command):
+    """Return the script for /bin/sh. A command with `|` or `||` goes to bash, if that is installed."""
+    if "|" not in without_quotes(command):
         return f"{_REDIRECT}\n{command}"
-    in_bash = shlex.quote(f"{_REPORT_STATUSES}\n{command}")
-    return f"{_REDIRECT}\ncommand -v bash >/dev/null && exec bash --posix -c {in_bash}\n{command}"
+    script = shlex.quote(f"{_REPORT_STATUSES}\n{command}")
+    in_bash = f'{_LIKE_SH}\nexec bash --posix "$@" -c {script}'
+    return f"{_REDIRECT}\nif command -v bash >/dev/null; then\n{in_bash}\nfi\n{command}"
+
+
+def ignores_missing_program(text: str) -> bool:
+    """Return whether the statuses show that `|| true` has hidden a program that could not start."""
+    return _IGNORED_ABSENCE.search(text) is not None
 
 
 def read_statuses(text: str) -> list[tuple[int, ...]]:

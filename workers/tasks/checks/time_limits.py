@@ -10,6 +10,8 @@ from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 ROUND_SECONDS = 4.0
 """About the time that it takes to return a change from the gate to its agent, in a new checkout."""
 MIN_SHARERS = 4
+WASTED_RUNS = 2
+"""About the runs from scratch that are saved if a failure is found after a turn, and not by the gate."""
 OVERDUE_FACTOR, MIN_OVERDUE_SECONDS = 3, 120.0
 MIN_SLOWDOWN = 2
 """Below `OVERDUE_FACTOR`, since the run without a change may itself be a little slower than usual."""
@@ -24,12 +26,12 @@ MAX_PAUSE_SECONDS = 45.0
 def time_after_turn(scratch_seconds: float, agents: float) -> float:
     """Return how long a command may take if it is to run after each turn, and not only at the gate.
 
-    All agents together should spend about one run from scratch, which a failure at the gate would waste.
+    All agents together should spend no more than one failure at the gate would waste.
     A single agent's failure wastes nobody else's run, and most changes pass.
     """
     if agents == 1:
         return ROUND_SECONDS
-    return ROUND_SECONDS + scratch_seconds / max(MIN_SHARERS, agents)
+    return max(ROUND_SECONDS, WASTED_RUNS * scratch_seconds / max(MIN_SHARERS, agents))
 
 
 def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:

@@ -111,6 +111,17 @@ def test_the_run_after_an_agents_turn_counts_but_not_its_ignored_files(project: 
     assert check(project, line, project.tree().with_file("api/a.py", b"x = 21\n")).is_remembered
 
 
+def test_the_run_of_a_single_agent_replaces_that_of_the_gate(project: Project) -> None:
+    setup = CheckSetup(check="true", prepare="true", fresh_check=True)
+    commands = SnapshotCommands(project.preparations, setup, job_id="one")
+    checkout = project.checkouts.open()
+    (checkout.path / "api/a.py").write_text("x = 2\n")
+    agent = AgentCheck(commands, WAIT_SECONDS, is_gated=True)
+    assert asyncio.run(agent.failure(checkout.tree, collect(checkout).edits)) is None
+    edited = project.tree().with_file("api/a.py", b"x = 2\n")
+    assert check(project, "true", edited, job="one", fresh=True, prepare="true").is_remembered
+
+
 def test_a_pass_of_convoy_init_counts_for_the_preflight(project: Project) -> None:
     tree = project.tree()
     local = read_commit(tree.repositories.source.repo.path, "HEAD", project.world.cache)

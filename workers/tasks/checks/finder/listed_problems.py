@@ -40,7 +40,10 @@ _TASK_RUNNER = re.compile(
 """These print much, but pass on the failure of what they run."""
 _CHAIN = re.compile(r"&&|^(?:\./|(?:ba)?sh )|\.sh\b")
 _ENTER_FOLDER = re.compile(r"\bcd \S+ *&& *")
-_HIGH_STATUS_TOOL = re.compile(r"\b(?:tsc|pylint|cargo|make|npm|pnpm|yarn|turbo|xargs|yes)\b")
+_HIGH_STATUS_TOOL = re.compile(
+    r"\b(?:tsc|tsgo|tslint|stylelint|pylint|vulture|ansible-lint|tflint|phpcs|psalm|swiftlint|detekt|pmd|dart"
+    r"|cargo|make|npm|pnpm|yarn|bun|turbo|xargs|yes)\b"
+)
 """Most tools report problems with status 1, and give up with a higher one. These may report with any."""
 _RUNNER_LOG = re.compile(
     r"^(?:npm (?:error|ERR!) (?:Lifecycle script|code \d|path |workspace |location |command )"

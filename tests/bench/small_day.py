@@ -156,7 +156,8 @@ def _set_up(repo: Path, user: User, timeline: Timeline) -> None:
         "--recheck": recheck and f'{recorded("recheck", recheck)} "$@"',
     }
     # `init --force` keeps the inputs of a `prepare` that stays the same.
-    (repo / FILE_NAME).write_text(render_defaults(found.overridden(prepare=options["--prepare"])))
+    reporting = found.overridden(prepare=options["--prepare"], prepare_inputs=found.prepare_inputs)
+    (repo / FILE_NAME).write_text(render_defaults(reporting))
     given = (f"{option}={value}" for option, value in options.items() if value)
     user.run(repo, "init", "--agent", "script", "--force", *given)
     git(repo, "add", FILE_NAME)

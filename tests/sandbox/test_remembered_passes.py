@@ -28,7 +28,7 @@ from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
-from tests.support.samples.git_repos import commit, repository
+from tests.support.samples.git_repos import commit, git, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.checkout_world import collect
 from tests.support.worlds.git_world import GitWorld
@@ -254,13 +254,17 @@ def no_patience(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(time_limits, "MIN_PAUSE_SECONDS", 0)
 
 
-def gate_with(tmp_path: Path, prepare: str, content: bytes):
+def gate_with(tmp_path: Path, prepare: str, content: bytes, line: str = "true", report: str = ""):
     """Return a gate with one queued edit. The base is green, and its install is in the cache."""
     world = GitWorld(repository(tmp_path / "repo", FILES))
     settings = GateSettings(
-        seconds=int(WAIT_SECONDS), prepare=prepare, prepare_inputs=("web/",), fresh_check=True
+        seconds=int(WAIT_SECONDS),
+        prepare=prepare,
+        prepare_inputs=("web/",),
+        fresh_check=True,
+        check_report=report,
     )
-    world.imported(check="true", gate=settings)
+    world.imported(check=line, gate=settings)
     log, files = world.log, FileReader(world.log, world.cache)
     checker = SandboxChecker(snapshots := Snapshots(files), Preparations(world.cache))
     with suppress(AgentError):
@@ -286,6 +290,30 @@ def test_a_change_that_only_breaks_a_new_install_goes_back(
         changes,
         (),
     )
+
+
+def test_the_heads_report_is_taken_from_the_pass_before_apply(tmp_path: Path) -> None:
+    gate, log = gate_with(tmp_path, "true", b"x = 2\n", REPORT, "junit.xml")
+    repo = tmp_path / "repo"
+    git(repo, "commit", "--allow-empty", "-m", "Another history")
+    cache = GitWorld(repo).cache
+    setup = CheckSetup(check=REPORT, prepare="true", check_report="junit.xml")
+    commands = SnapshotCommands(Preparations(cache), setup, is_fresh=True)
+    asyncio.run(run_check(commands, read_commit(str(repo), "HEAD", cache), WAIT_SECONDS, Reuse.NONE))
+    asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))
+    assert log.workspace.changes == 1
+    assert len(list(commands.preparations.passes.iterdir())) == 2
+
+
+def test_a_hanging_install_after_a_turn_is_left_to_the_gate(project: Project, monkeypatch) -> None:
+    monkeypatch.setattr(time_limits, "MIN_OVERDUE_SECONDS", 0.1)
+    commands = SnapshotCommands(
+        project.preparations, CheckSetup(check="true", prepare="grep 1 api/a.py || ! sleep 5")
+    )
+    checkout = project.checkouts.open()
+    (checkout.path / "api/a.py").write_text("x = 2\n")
+    agent = AgentCheck(commands, WAIT_SECONDS, is_gated=True)
+    assert asyncio.run(agent.failure(checkout.tree, collect(checkout).edits)) is None
 
 
 def test_a_slow_install_is_cut_short_and_lands_later_without_a_question(tmp_path: Path, monkeypatch) -> None:

@@ -177,7 +177,8 @@ class AgentCheck:
         command = shell_line(commands.setup.check)
         durations = self.job.durations
         limit = self._first_limit(commands)
-        first = await run_check(commands, edited, limit, Reuse.SAME_TREE)
+        installing = overdue_after(self.job.scratch_seconds) if self.is_gated else None
+        first = await run_check(replace(commands, prepare_seconds=installing), edited, limit, Reuse.SAME_TREE)
         runs.append(first)
         if first.timed_out:
             # Otherwise each agent that waits for a core would find out the same before the next run begins.

@@ -41,7 +41,7 @@ class Reuse(Enum):
     NONE = auto()
     SAME_TREE = auto()
     SAME_FILES = auto()
-    """Also a pass from scratch with another git history, as before `convoy apply`. For a preflight."""
+    """Also a pass from scratch with another git history, as before `convoy apply`. For a job's base."""
 
 
 class StoredPass(msgspec.Struct, frozen=True, kw_only=True):

@@ -186,7 +186,9 @@ class Inspection:
         seconds: float = self._settings.seconds
         if unedited:  # an old test may hang on the new code, while the queue waits
             seconds = self.memory.time_limit(prefix, seconds, is_slow=False)
-        request = CheckRequest(self.stack, prefix, seconds, unedited=unedited, reuse=Reuse.SAME_TREE)
+        # The head's report may be that of the pass which has stood for the preflight.
+        reuse = Reuse.SAME_TREE if prefix else Reuse.SAME_FILES
+        request = CheckRequest(self.stack, prefix, seconds, unedited=unedited, reuse=reuse)
         return await self.checks.run(request, ids.derived(self.step, len(unedited), attempt), ())
 
 

@@ -69,7 +69,7 @@ def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
 def _move(before: JobState | None, after: JobState) -> Iterator[str]:
     """Yield a line if a running job has left its branch for a new one."""
     if before and before.imported and after.imported and before.imported.choice != after.imported.choice:
-        yield plain(after.imported.start)
+        yield plain(f"The job now {after.imported.start}")
 
 
 def _assumptions(before: JobState | None, after: JobState) -> Iterator[str]:

@@ -1,6 +1,7 @@
 """The end of a job at a terminal: its short summary, and the keys of the review."""
 
 import asyncio
+import dataclasses
 import io
 
 import pytest
@@ -55,6 +56,15 @@ def test_the_summary_leaves_a_line_for_the_review_and_names_what_it_has_no_room_
     assert all(line.isprintable() for line in lines)
     assert "more      convoy watch job -v  (warning, problem)" in lines
     assert "next      convoy retry job" in lines
+
+
+def test_the_summary_counts_a_goal_that_has_stopped_in_another_job():
+    inbox = partial_result()
+    ready, failed = inbox.history
+    other = replace(failed.job, job_id="other")
+    inbox = dataclasses.replace(inbox, history=[ready, dataclasses.replace(failed, job=other, jobs=[other])])
+    lines = [line.plain for line in brief_summary(inbox.views[0], inbox, 0, console())]
+    assert "result    for main, with other jobs: 1 of 2 ready" in lines
 
 
 def review_with(keys: str, read_diff) -> tuple[Review, tuple[str, ...]]:

@@ -58,6 +58,8 @@ class Opened:
     """The hooks and settings that agents have changed. The worktree has them as they were before."""
     notes: tuple[str, ...]
     """Sentences about what the worktree lacks."""
+    goal_id: str = ""
+    """The id of the task's goal; empty for the result of the job."""
 
 
 async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opened:
@@ -97,7 +99,7 @@ async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> O
     command = await asyncio.to_thread(_install_conversation, stored, worktree.path, task.directory)
     if command:
         notes += (_NO_SANDBOX,)
-    return Opened(task.job_id, task.task_id, worktree.path, command, held_back, notes)
+    return Opened(task.job_id, task.task_id, worktree.path, command, held_back, notes, task.goal_id)
 
 
 async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:

@@ -39,5 +39,5 @@ def open_worktree(name: JobOrTaskId = None, output: OutputOption = Output.TEXT) 
     if opened.command:
         print_note("Continue the agent's conversation:")
         stderr().print(f"  {opened.command}", soft_wrap=True)  # a line break would break the command
-    if opened.task_id:
-        print_note(f"Hand your edits back: convoy retry {opened.task_id[:SHORT_ID]}")
+    if opened.goal_id:
+        print_note(f"Hand your edits back: convoy retry {opened.goal_id[:SHORT_ID]}")

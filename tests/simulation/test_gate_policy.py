@@ -22,6 +22,10 @@ def test_nothing_red_lands_and_nobody_innocent_is_blamed(part: int) -> None:
     assert {seed: found for seed, found in problems.items() if found} == {}
 
 
+def test_no_job_ends_because_of_an_outage_that_is_over() -> None:
+    assert troubled_job(810_313).play().problems == []
+
+
 @pytest.mark.parametrize(("red", "has_recheck", "aim"), [(0, False, 0.3), (3, True, 0.6), (3, False, 1.0)])
 def test_thirty_goals_share_their_runs(red: int, has_recheck: bool, aim: float) -> None:
     jobs = [large_job(seed, red, has_report=has_recheck, has_recheck=has_recheck).play() for seed in range(8)]

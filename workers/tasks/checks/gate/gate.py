@@ -297,6 +297,8 @@ class Gate:
         if Doubt.HEAD in standing.expired and await self._has_working_agents(first.entry.job_id):
             standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
         may_be_warm = _settings(head).fresh_check and first.entry.job_id not in gate.misled_jobs
+        if not may_be_warm:
+            standing = replace(standing, free=set(standing.free) - {Doubt.CACHE})
         return Evidence(
             runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
             first=standing,

@@ -12,7 +12,6 @@
 from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
-from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
 from codeconvoy.workers.tasks.checks.gate.evidence import (
     FLAKY_FAILURES,
     CheckRun,
@@ -106,10 +105,12 @@ def _go_one_at_a_time(evidence: Evidence) -> Move:
     if evidence.is_due(1):
         return _RUN_ALONE
     head = evidence.head
-    if evidence.was_green or head.failed_prerequisite is not None:
-        is_over = Doubt.HEAD in evidence.first.expired
-        return SendBack(head, Doubt.HEAD) if is_over else Postpone(Doubt.HEAD, head)
     alone = evidence.verdicts(1)[-1]
+    if evidence.was_green or head.failed_prerequisite is not None:
+        if Doubt.HEAD not in evidence.first.expired:
+            return Postpone(Doubt.HEAD, head)
+        # The head may have recovered during the other runs.
+        return _RUN_HEAD if head.order < alone.order else SendBack(head, Doubt.HEAD)
     if _is_worse(evidence, 1, alone):
         return _judge_first(evidence)
     if evidence.needs_check:
@@ -212,8 +213,7 @@ def _judge_first(evidence: Evidence) -> Move:
     last = alone[-1]
     first = evidence.first
     doubt = _doubt_about(last)
-    may_recover = last.may_be_outage or last.failed_prerequisite is Prerequisite.SERVICE
-    if may_recover and Doubt.INSTALL not in first.expired:
+    if last.may_be_outage and Doubt.INSTALL not in first.expired:
         return Postpone(Doubt.INSTALL, last)
     if doubt is Doubt.SLOW and not (first.has_agent and is_overdue(last, control)):
         return Postpone(doubt, last)
@@ -232,15 +232,15 @@ def _judge_first(evidence: Evidence) -> Move:
 
 def _show_early(evidence: Evidence) -> Move | None:
     """Show the agent a failure from warm runs, which takes much less time than blame."""
-    is_possible = evidence.prefers_warm and evidence.is_green and Doubt.CACHE in evidence.first.free
+    is_possible = evidence.is_green and Doubt.CACHE in evidence.first.free
     if not is_possible or any(map(_doubt_about, evidence.runs_on(1))):
         return None
     if not (warm := [run for run in evidence.runs_on(1) if run.is_warm]):
-        return RunChecks((1,), is_warm=True)
+        return RunChecks((1,), is_warm=True) if evidence.prefers_warm else None
     if warm[-1].status is not CheckOutcome.FAILED:
         return None
     if not (controls := [run for run in evidence.runs_on(0) if run.is_warm and run.order > warm[-1].order]):
-        return RunChecks((0,), is_warm=True)
+        return RunChecks((0,), is_warm=True) if evidence.prefers_warm else None
     if not controls[-1].has_passed:
         return None
     return SendBack(warm[-1], Doubt.CACHE, evidence.regressions(1, warm[-1]))

@@ -4,6 +4,9 @@ from random import Random
 
 import pytest
 
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun, Doubt, Evidence, Standing
+from codeconvoy.workers.tasks.checks.gate.search import SendBack, next_move
 from tests.simulation.gate_job import GateJob, Goal
 from tests.simulation.gate_project import Project, Trait
 
@@ -28,6 +31,14 @@ def test_a_red_goal_is_found_with_caches_and_loses_no_round(red):
 def test_no_warm_run_is_made_if_it_saves_little():
     job = play(*three_goals(1, [Trait.BROKEN, Trait.SOUND]), warm_share=0.6)
     assert not any(request.is_warm for request in job.requests)
+
+
+def test_warm_runs_that_have_been_made_are_used_although_they_turned_out_to_be_slow():
+    warm_failure = CheckRun(CheckOutcome.FAILED, is_warm=True, order=2)
+    head = [CheckRun(CheckOutcome.PASSED), CheckRun(CheckOutcome.PASSED, is_warm=True, order=3)]
+    alone = [CheckRun(CheckOutcome.FAILED, order=1), warm_failure]
+    evidence = Evidence([head, alone], Standing(free={Doubt.CACHE}), prefers_warm=False)
+    assert next_move(evidence) == SendBack(warm_failure, Doubt.CACHE)
 
 
 def test_a_run_from_scratch_decides_about_a_change_that_comes_again():

@@ -819,6 +819,7 @@ components:
             failed: []
             causes: []
             example: null
+            is_update: false
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1122,6 +1123,10 @@ components:
           description: The reason that the person in `rejected_by` gave.
           type: string
           default: ''
+        is_carrying:
+          description: The agent has stopped while it adapted its earlier work to the user's branch.
+          type: boolean
+          default: false
       required:
       - index
       additionalProperties: false
@@ -1183,6 +1188,10 @@ components:
           - $ref: '#/components/schemas/Example'
           - type: 'null'
           default: null
+        is_update:
+          description: The job has no tasks, and only brings the result up to the tip of its ref.
+          type: boolean
+          default: false
       required: []
       additionalProperties: false
     RetryCommand:

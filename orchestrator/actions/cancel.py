@@ -8,7 +8,6 @@ from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, writ
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_task, task_in
-from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import CancelCommand
 from codeconvoy.schemas.errors import Unavailable
@@ -34,7 +33,7 @@ class Stopped:
     @property
     def summary(self) -> str:
         state = self.state
-        short = goal_id(state.task)[:SHORT_ID]
+        short = state.task.goal_id[:SHORT_ID]
         if not self.is_stopped:
             if state.status.is_open or state.status is TaskStatus.DONE:
                 return f"Task {short} had finished before it could be stopped"

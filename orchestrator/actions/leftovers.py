@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.findings import count_silenced
@@ -90,7 +89,7 @@ class Leftovers:
         return unit.stage is Stage.DONE and not is_stale
 
     def _is_done(self, state: TaskState) -> bool:
-        has_landed = state.status is TaskStatus.DONE or rescue_id(state.task) in self.landed
+        has_landed = state.status is TaskStatus.DONE or state.task.rescue_id in self.landed
         return (
             has_landed
             and not (state.status is TaskStatus.DONE and state.unread)

@@ -11,7 +11,6 @@ from codeconvoy.orchestrator.actions.resolve import ANSWER_SECONDS
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.drafts import conflicted_paths, protected_edits, read_draft
-from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
@@ -80,7 +79,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         usage=None,
     )
     # Its job may have ended, so it belongs to none.
-    task_id = rescue_id(task)
+    task_id = task.rescue_id
     known = await fleet.workspaces().round(task.workspace, task_id)
     # A draft that has failed the check may pass on a later head.
     round_ = max(1, known.number + bool(known.answer and known.answer.check_output))

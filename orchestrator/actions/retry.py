@@ -26,7 +26,6 @@ from codeconvoy.orchestrator.views.lookup import (
     latest_tasks,
     task_in,
 )
-from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.commands import RetryCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.follow_up import follow_up
@@ -101,7 +100,7 @@ async def _check_unfinished(fleet: Fleet, job: JobState, state: TaskState) -> No
     if state.status is TaskStatus.DONE and files_taken_back(job).get(state.task.task_id):
         reason = f"the edits of task {short} were taken back"
         raise BadInput("TASK", reason, f"Retry its job: convoy retry {job.job_id[:SHORT_ID]}")
-    if state.status is TaskStatus.DONE or any(change.task_id == rescue_id(state.task) for change in changes):
+    if state.status is TaskStatus.DONE or any(change.task_id == state.task.rescue_id for change in changes):
         raise BadInput("TASK", f"task {short} is done", f'To ask for more: convoy tell {short} "…"')
 
 

@@ -15,8 +15,7 @@ from codeconvoy.orchestrator.views.job_result import read_goal_changes, read_job
 from codeconvoy.orchestrator.views.job_view import read_job_views
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.lookup import current_job, latest_task
-from codeconvoy.orchestrator.views.titles import goal_id
-from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
+from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
@@ -64,7 +63,7 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
     if state is None:
         return await _undo_job(fleet, job, paths)
     changes = await read_goal_changes(fleet, job, state)
-    short = goal_id(state.task)[:SHORT_ID]
+    short = state.task.goal_id[:SHORT_ID]
     last_job, last = latest_task(await fleet.jobs().jobs(), state.task.task_id)
     members = [member for member in last_job.tasks.values() if member.unit == last.unit]
     if any(member.status.is_open for member in (*changes.goal, *members)):
@@ -121,7 +120,7 @@ async def _has_only_stopped(fleet: Fleet, job: JobState) -> bool:
     """Return whether a job is a stopped follow-up of which not even a rescued draft is to be taken back."""
     if job.spec is None or not is_fruitless_follow_up(job):
         return False
-    rescues = {rescue_id(member.task) for member in job.tasks.values()}
+    rescues = {member.task.rescue_id for member in job.tasks.values()}
     changes = await fleet.workspaces().changes(job.spec.workspace, job.since)
     return not any(change.task_id in rescues for change in changes)
 
@@ -137,7 +136,7 @@ async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tu
     if paths:
         await fleet.workspaces().snapshot(workspace, (), after=job.change)
     changes = await fleet.workspaces().changes(workspace)
-    drafts = set() if tasks else {rescue_id(member.task) for member in job.tasks.values()}
+    drafts = set() if tasks else {member.task.rescue_id for member in job.tasks.values()}
     rescues = tuple(change.task_id for change in changes if change.task_id in drafts)
     reason = f"undone by {user_name()}"
     work = RevertWork(job_id=job.job_id, paths=paths, reason=reason, tasks=tasks, rescues=rescues)

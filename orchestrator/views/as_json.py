@@ -8,7 +8,6 @@ from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.goals import GoalView
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.orchestrator.views.undone import UndoneFiles
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
@@ -147,7 +146,7 @@ def task_json(view: TaskView) -> dict[str, Any]:
     job, state, task = view.job, view.state, view.state.task
     return {
         "task_id": task.task_id,
-        "goal_id": goal_id(task),
+        "goal_id": task.goal_id,
         "job_id": task.job_id,
         "workspace": task.workspace,
         "job_status": job.status,

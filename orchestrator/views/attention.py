@@ -8,7 +8,6 @@ from codeconvoy.orchestrator.views.campaign import campaign_of
 from codeconvoy.orchestrator.views.conflicts import OpenConflict, awaits_resolution, conflict_of
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.left_work import has_work_left, may_have_draft
-from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -43,7 +42,7 @@ async def is_rescued(fleet: Fleet, state: TaskState) -> bool:
     """Return whether a person has landed the draft of a task."""
     if not may_have_draft(fleet, state):
         return False
-    answer = (await fleet.workspaces().round(state.task.workspace, rescue_id(state.task))).answer
+    answer = (await fleet.workspaces().round(state.task.workspace, state.task.rescue_id)).answer
     return answer is not None and answer.kind is AnswerKind.LANDED
 
 

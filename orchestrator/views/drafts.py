@@ -5,8 +5,7 @@ from dataclasses import dataclass
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration
-from codeconvoy.orchestrator.views.titles import goal_id, subject_of
-from codeconvoy.orchestrator.views.undone import rescue_id
+from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
@@ -74,10 +73,10 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
     stored, patch = await latest_draft(fleet.records(), task), Patch(b"", {})
     if stored is not None and isinstance(draft := (record := stored.proposal).payload, Proposed):
         rounds = {(change.task_id, change.round) for change in landed}
-        has_landed = (record.task_id, record.round) in rounds or rescue_id(task) in dict(rounds)
+        has_landed = (record.task_id, record.round) in rounds or task.rescue_id in dict(rounds)
         if record.workspace == task.workspace and not has_landed:
             patch = await _draft_patch(fleet, task, draft, stored.left_out)
-    subject = f"task {goal_id(task)[:SHORT_ID]} (“{subject_of(task)}”)"
+    subject = f"task {task.goal_id[:SHORT_ID]} (“{subject_of(task)}”)"
     if stored is None or not (patch.diff or patch.missing):
         note = f"The agent of {subject} is running, but its edits can't be read now"
         return None if is_current else DraftDiff(task.task_id, b"", is_current, note)

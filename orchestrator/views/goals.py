@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.agent_phrases import describe_answer, describe_step
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import first_line, goal_id, short_goal
+from codeconvoy.orchestrator.views.titles import first_line, short_goal
 from codeconvoy.orchestrator.views.undone import PARTLY_UNDONE, UNDONE
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
 from codeconvoy.schemas.events import Strategy
@@ -151,7 +151,7 @@ class GoalView:
     @property
     def goal_id(self) -> str:
         """The id that is printed, and that stays the same in later jobs; empty if there is no task yet."""
-        return goal_id(self.authors[0].state.task) if self.authors else ""
+        return self.authors[0].state.task.goal_id if self.authors else ""
 
     @property
     def task_id(self) -> str:

@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
 from codeconvoy.orchestrator.views.left_work import has_work_left
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.result_goals import InboxGoal, WorkspaceResult, follow_goals
-from codeconvoy.orchestrator.views.titles import first_line, goal_id, reason_of
+from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.orchestrator.views.undone import UNDONE, undone_files
 from codeconvoy.orchestrator.views.user_branch import UserBranch, UserRepository, repository_around
 from codeconvoy.schemas.errors import Unavailable
@@ -173,9 +173,9 @@ class BranchInbox:
         for goal in self.goals:
             for task in goal.view.authors if goal.state is ResultState.NEEDS_YOU else ():
                 if task.state.open_question:
-                    return f'convoy answer {goal_id(task.state.task)[:SHORT_ID]} "…"'
+                    return f'convoy answer {task.state.task.goal_id[:SHORT_ID]} "…"'
                 if awaits_resolution(task.state):
-                    return f"convoy conflicts show {goal_id(task.state.task)[:SHORT_ID]}"
+                    return f"convoy conflicts show {task.state.task.goal_id[:SHORT_ID]}"
         for view in self.open_views:
             if view.decisions:
                 return f"convoy task show {view.decisions[0].task_id[:SHORT_ID]} --diff"

@@ -14,7 +14,6 @@ from codeconvoy.orchestrator.views.drafts import DraftDiff
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.left_work import has_work_left
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, latest_tasks, related_jobs
-from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.carrying import describe_lacking
@@ -65,10 +64,10 @@ class JobChanges:
         For a goal, the undoes are left out, since they may also be those of other goals.
         """
         if self.goal:
-            names = {name for state in self.goal for name in (state.task.task_id, rescue_id(state.task))}
+            names = {name for state in self.goal for name in (state.task.task_id, state.task.rescue_id)}
             return [change for change in self.changes if change.task_id in names]
         job_ids = {job.job_id for job in self.jobs}
-        rescued = {rescue_id(state.task) for job in self.jobs for state in job.tasks.values()}
+        rescued = {state.task.rescue_id for job in self.jobs for state in job.tasks.values()}
         return [
             change
             for change in self.changes

@@ -8,7 +8,6 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -80,7 +79,7 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
             for state in stopped:
                 with suppress(BadInput):  # it has no draft
                     if command := await command_for_draft(fleet, state):
-                        commands.append((state, command.format(task=goal_id(state.task)[:SHORT_ID])))
+                        commands.append((state, command.format(task=state.task.goal_id[:SHORT_ID])))
                 if len(commands) == MAX_DRAFTS:
                     break
     return commands

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, goals_of, supersedes
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
-from codeconvoy.orchestrator.views.undone import UNDONE, rescue_id
+from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.orchestrator.views.user_branch import BranchStanding
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
@@ -199,7 +199,7 @@ def _last_changes(
         for _, goal in attempts
         for task in sorted((*goal.authors, *goal.helpers), key=lambda task: task.state.number)
     ]
-    names = [name for task in tasks for name in (task.task_id, rescue_id(task))]
+    names = [name for task in tasks for name in (task.task_id, task.rescue_id)]
     for name in dict.fromkeys(task.workspace for task in reversed(tasks)):
         if (workspace := workspaces.get(name)) is not None:
             changes = [change for task_id in names for change in workspace.by_task.get(task_id, ())]
@@ -210,7 +210,7 @@ def _last_changes(
 
 def _is_rescued(goal: GoalView, workspace: WorkspaceResult | None) -> bool:
     return workspace is not None and any(
-        rescue_id(task.state.task) in workspace.by_task for task in goal.authors
+        task.state.task.rescue_id in workspace.by_task for task in goal.authors
     )
 
 

@@ -53,11 +53,6 @@ def reason_of(job: JobState, count: str | None = None) -> str:
     return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, reason)
 
 
-def goal_id(task: Task) -> str:
-    """Return the id that a task's goal keeps through retries, follow-ups and updates: its first task's."""
-    return task.goal_id
-
-
 def label_of(state: TaskState) -> str:
     return f"[{state.name}] {subject_of(state.task)}" if state.name else subject_of(state.task)
 

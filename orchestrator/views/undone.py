@@ -5,7 +5,6 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
@@ -34,16 +33,11 @@ def shown_status(job: JobState, undone: UndoneFiles | None) -> str:
     return undone.status if undone and job.ended else job.status
 
 
-def rescue_id(task: Task) -> str:
-    """Return the task id under which a person lands a task's draft. That change belongs to no job."""
-    return task.rescue_id
-
-
 def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None:
     """Return what `convoy undo` has taken back of a job, given the changes since its start."""
     if not (undoes := [change for change in changes if is_undo(change)]):
         return None
-    rescued = {rescue_id(state.task): task_id for task_id, state in job.tasks.items()}
+    rescued = {state.task.rescue_id: task_id for task_id, state in job.tasks.items()}
     own = [
         change
         for change in changes

@@ -2,7 +2,6 @@
 
 import pytest
 
-from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.processes.fleets import CORE, ProcessFleet, until
@@ -67,7 +66,7 @@ def test_changes_that_are_red_together(kafka, redis_url, prefix, tmp_path):
         refused = fleet.convoy("task", "rescue", failed.task_id)
         assert refused.status == 1
         assert "CLASH of stubborn" in refused.out
-        assert rescue_id(failed)[:8] not in fleet.convoy("conflicts", "list").good().out
+        assert failed.rescue_id[:8] not in fleet.convoy("conflicts", "list").good().out
         fleet.convoy("undo", job_id, "--file", stubborn).good()
         assert "published on result" in fleet.convoy("task", "rescue", failed.task_id).good().out
         assert texts_of(repo, "result").keys() ^ files.keys() == {"stubborn.1", "stubborn.2"}

@@ -115,7 +115,7 @@ class Renderer:
             *(text.ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_parts, cents, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
-            *(titles.goal_id, most_urgent),
+            most_urgent,
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
         self._templates.globals["count_goals"] = progress

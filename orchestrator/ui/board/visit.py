@@ -9,7 +9,6 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession, ProjectionOffsets
 from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 from codeconvoy.orchestrator.ui.board.urls import Query
-from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -88,7 +87,7 @@ class Visit:
         matches = [state for state in job.tasks.values() if _has_id(state, wanted)]
         if len(wanted) < MIN_ID_CHARS or not matches:
             raise NotFound("task", f"the job has no task {wanted!r}", "The job's page lists them")
-        if len({goal_id(state.task) for state in matches}) > 1:
+        if len({state.task.goal_id for state in matches}) > 1:
             raise BadInput("task", f"several ids begin with {wanted!r}", "Use more characters of the id")
         return job, matches[-1]
 

@@ -23,7 +23,6 @@ from codeconvoy.orchestrator.ui.cli.interrupts import attend
 from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
 from codeconvoy.orchestrator.ui.cli.watching import exit_with, offer_review, show_to_end
-from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
@@ -85,7 +84,7 @@ def run_continuation(continuation: Continuation, output: Output, *, is_verbose: 
     if not job_id:
         budget = f", with a budget of {dollars(spec.budget.usd)}" if spec.budget.usd else ""
         subject = (
-            "its work" if (state := continuation.state) is None else f"goal {goal_id(state.task)[:SHORT_ID]}"
+            "its work" if (state := continuation.state) is None else f"goal {state.task.goal_id[:SHORT_ID]}"
         )
         if not has_live_view(output, is_verbose=is_verbose):
             print_note(

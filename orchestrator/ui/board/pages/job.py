@@ -15,7 +15,6 @@ from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
-from codeconvoy.orchestrator.views.undone import rescue_id
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -96,7 +95,7 @@ async def _read_changes(visit: Visit, job: JobState) -> Sequence[Change]:
     changes = await visit.fleet.workspaces().changes(job.spec.workspace, job.since)
     if not job.ended:
         return changes
-    rescued = {rescue_id(state.task) for state in job.tasks.values() if state.status is not TaskStatus.DONE}
+    rescued = {state.task.rescue_id for state in job.tasks.values() if state.status is not TaskStatus.DONE}
     return [change for change in changes if change.number <= job.change or change.task_id in rescued]
 
 

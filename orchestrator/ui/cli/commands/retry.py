@@ -16,7 +16,6 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.orchestrator.ui.cli.watching import watch_job
-from codeconvoy.orchestrator.views.titles import goal_id
 
 
 def retry_job(
@@ -60,6 +59,6 @@ def retry_job(
         elif output is Output.JSON:
             print_json({"job_id": job_id, "task_id": state.task.task_id})
         else:
-            short = goal_id(state.task)[:SHORT_ID]
+            short = state.task.goal_id[:SHORT_ID]
             news = "is at work already" if state.status.is_open else "goes on"
             stdout().print(f"Task {short} {news}. Follow its agent: convoy task show {short} --follow")

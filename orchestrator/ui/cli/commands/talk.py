@@ -19,7 +19,6 @@ from codeconvoy.orchestrator.ui.cli.common import (
     terminal_control,
 )
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
-from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.schemas.errors import BadInput
 
 Recipient = Annotated[
@@ -109,5 +108,5 @@ def _send(
             stdout().print(f"All running and later agents of job {job_id[:SHORT_ID]} get the rule")
         else:
             stdout().print(
-                f"Sent. Follow the agent: convoy task show {goal_id(state.task)[:SHORT_ID]} --follow"
+                f"Sent. Follow the agent: convoy task show {state.task.goal_id[:SHORT_ID]} --follow"
             )

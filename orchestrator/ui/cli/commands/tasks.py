@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.views.history.conversations import ModelCall, follo
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import goal_id, label_of
+from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.findings import describe_findings
@@ -92,7 +92,7 @@ def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
     state, task = view.state, view.state.task
     why = plain(view.waiting or view.trouble).partition("\n")[0]
     return (
-        goal_id(task)[:id_length],
+        task.goal_id[:id_length],
         task.role,
         plain(label_of(state)),
         str(task.round),
@@ -213,7 +213,7 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
 
     async def work(fleet: Fleet) -> tuple[str, Rescued]:
         _, state = await find_task(fleet.jobs(), task, UNFINISHED)
-        return goal_id(state.task)[:SHORT_ID], await rescue(fleet, state)
+        return state.task.goal_id[:SHORT_ID], await rescue(fleet, state)
 
     short, done = with_fleet(work, writes=True)
     answer, has_landed = done.answer, done.answer.kind is AnswerKind.LANDED

@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.views.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.history.conversations import follow_transcript
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.timeline import Timeline
-from codeconvoy.orchestrator.views.titles import goal_id, subject_of
+from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.added_goals import listed_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -175,7 +175,7 @@ class LiveView(FullScreenView):
             sent = await steering.tell(task_id, text, is_answer=True, question=question.number)
             if sent.successor is not None:
                 raise ConvoyError(
-                    f"the job has ended. Continue it: convoy answer {goal_id(state.task)[:SHORT_ID]}"
+                    f"the job has ended. Continue it: convoy answer {state.task.goal_id[:SHORT_ID]}"
                 )
             return "The agent has your answer"
 
@@ -191,7 +191,7 @@ class LiveView(FullScreenView):
         async def send(_: str) -> str:
             stopped = await steering.cancel(task_id, waits=False)
             assert isinstance(stopped, Stopped), "the id is a task's"
-            resume = f"Its edits are kept. To continue it: convoy retry {goal_id(state.task)[:SHORT_ID]}"
+            resume = f"Its edits are kept. To continue it: convoy retry {state.task.goal_id[:SHORT_ID]}"
             return resume if stopped.is_stopped else stopped.summary
 
         title = fitted(one_line(subject_of(state.task)), self.console.width // 2).rstrip()

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.titles import goal_id, short_goal, subject_of
+from codeconvoy.orchestrator.views.titles import short_goal, subject_of
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.reasons import short_form
@@ -50,7 +50,7 @@ def requests_of(view: JobView) -> list[Request]:
             requests.append(request_of_question(state))
         elif awaits_resolution(state):
             heading = f"“{subject_of(state.task)}” conflicts with other work"
-            show = f"convoy conflicts show {goal_id(state.task)[:SHORT_ID]}"
+            show = f"convoy conflicts show {state.task.goal_id[:SHORT_ID]}"
             requests.append(Request(heading, (short_form(state.why),), (show,)))
     return requests
 
@@ -58,7 +58,7 @@ def requests_of(view: JobView) -> list[Request]:
 def request_of_question(state: TaskState) -> Request:
     assert state.question is not None, "the task asks"
     text = tuple(filter(None, (state.question.preamble, state.question.text)))
-    answer = f'convoy answer {goal_id(state.task)[:SHORT_ID]} "…"'
+    answer = f'convoy answer {state.task.goal_id[:SHORT_ID]} "…"'
     return Request(f"The agent of “{subject_of(state.task)}” asks", text, (answer,), is_question=True)
 
 

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import goal_id
 from codeconvoy.orchestrator.views.undone import shown_status
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import TaskSpec
@@ -27,7 +26,7 @@ def spec_line(task: TaskSpec, job_goal: str = "") -> str:
 def question_lines(state: TaskState) -> Iterator[str]:
     if state.open_question is not None:
         yield plain(state.open_question.text)
-        yield f'Answer it: convoy answer {goal_id(state.task)[:SHORT_ID]} "…"'
+        yield f'Answer it: convoy answer {state.task.goal_id[:SHORT_ID]} "…"'
 
 
 def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
@@ -37,7 +36,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they have expired"
     yield f"task    {task.task_id}, round {task.round}: {goal}"
     if task.continues:
-        yield f"goal    {goal_id(task)}"
+        yield f"goal    {task.goal_id}"
     yield f"for     {task.role} {task.path}"
     if state.control.escalated_from:
         yield f"after   {state.control.escalated_from}, which has failed at it"

@@ -18,7 +18,8 @@ from tests.support.seeds import seeds
 from tests.support.servers.registry import serve_registry
 from tests.support.waits import WAIT_SECONDS
 
-ARGV = ["sh", "-c", "sed -n 's/^RUN //p' | head -1 | sh -e"]
+ARGV = ["sh", "-c", "git status --porcelain | grep . || sed -n 's/^RUN //p' | head -1 | sh -e"]
+"""An agent that makes its change once, and keeps it when it is shown a failure."""
 ROLES = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions = {{ argv = {json.dumps(ARGV)} }}\n'
 
 

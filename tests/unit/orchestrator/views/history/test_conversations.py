@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.views.as_json import task_json
 from codeconvoy.orchestrator.views.cost import cost_of
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
-from codeconvoy.orchestrator.views.lookup import find_task
+from codeconvoy.orchestrator.views.lookup import find_task, task_in
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, reply_key
@@ -79,14 +79,11 @@ def test_several_tasks_that_begin_alike_are_named() -> None:
         task_id: SimpleNamespace(name=f"id-{task_id}") for task_id in ("abc", "abd", "ab")
     }
 
-    class Jobs:
-        async def jobs(self) -> list[Any]:
-            return [SimpleNamespace(tasks=tasks)]
-
+    jobs = [SimpleNamespace(tasks=tasks)]
     with pytest.raises(BadInput, match="3 tasks begin with 'a': ab, abc, abd"):
-        asyncio.run(find_task(Jobs(), "a"))  # type: ignore[arg-type]
-    assert asyncio.run(find_task(Jobs(), "ab"))[1] is tasks["ab"]  # type: ignore[arg-type]
-    assert asyncio.run(find_task(Jobs(), "id-abd"))[1] is tasks["abd"]  # type: ignore[arg-type]
+        task_in(jobs, "a")
+    assert task_in(jobs, "ab")[1] is tasks["ab"]
+    assert task_in(jobs, "id-abd")[1] is tasks["abd"]
 
 
 def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> None:

@@ -166,7 +166,7 @@ class Gate:
         return Checked(
             snapshot=head.changes,
             passed=last.has_passed,
-            executed=True,
+            executed=last.has_verdict,
             exit_code=last.exit_code,
             detail=last.output,
             reason=last.cause,

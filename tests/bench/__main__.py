@@ -67,7 +67,7 @@ ALL: Mapping[str, Measure] = {
     "merge": merge_driver.measure,
     "board": board.measure,
 }
-"""The benchmarks, in the order in which they run. The tests run all but `PROJECTS` at scale 0."""
+"""The benchmarks, in the order in which they run. The tests run most of them at scale 0."""
 WIDTH = 130
 """The width of the table if the output is no terminal."""
 

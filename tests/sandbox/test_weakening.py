@@ -34,6 +34,12 @@ from tests.support.worlds.git_world import GitWorld
 LIMIT_SECONDS = 600
 
 
+@pytest.fixture(autouse=True)
+def no_toolchain_builds(monkeypatch):
+    """The check of the Go project brings its own build of the standard library."""
+    monkeypatch.setattr("codeconvoy.workers.tasks.checks.snapshot_commands.TOOLCHAIN_BUILDS", ())
+
+
 class Shop:
     """A workspace of a project, with a real gate."""
 

@@ -47,7 +47,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     if view is None:
         short = job.job_id[:SHORT_ID]
         raise BadInput(
-            "job", f"{short} has no result to update", f"See what became of it: convoy status {short}"
+            "job", f"{short} has no result to update", f"See what became of it: convoy watch {short}"
         )
     on_result = [other for other in jobs if _has_worked_on(other, view)] or [job]
     if running := next((other for other in on_result if not other.ended), None):

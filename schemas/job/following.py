@@ -63,13 +63,15 @@ def _may_have_moved(step: Step) -> bool:
 
     A campaign's counts belong to its workspace. A pull request must not get the user's unpushed commits.
     """
-    following, spec = step.job.following, step.spec
+    following = step.job.following
+    spec = step.spec
     has_worked = step.tally.changes > following.seen_changes
     return has_worked and following.imports < MAX_IMPORTS and not spec.until and spec.pull_request is None
 
 
 def _start_check(step: Step) -> None:
-    job, spec = step.job, step.spec
+    job = step.job
+    spec = step.spec
     is_last = not job.following.delays_start or spec.retry.is_update
     work = CheckWork(
         command=spec.check,

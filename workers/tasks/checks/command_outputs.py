@@ -43,7 +43,8 @@ class CommandOutputs:
     async def recording(self, task: Task) -> AsyncIterator[CommandLog]:
         clock = asyncio.get_running_loop().time
         ends = clock() + task.deadline_seconds
-        log, seconds = self.counting_installs(task), STORE_SECONDS
+        log = self.counting_installs(task)
+        seconds = STORE_SECONDS
         try:
             yield log
         except asyncio.CancelledError:

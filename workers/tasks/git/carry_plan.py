@@ -57,7 +57,8 @@ async def add_carry_plan(
         return msgspec.structs.replace(result, needs_check=needs_check)
     await _wait_for_opener(access, task, view)
     jobs = await read_jobs(access, task)
-    kept_changes, taken = KeptChanges(access, source, jobs), set(in_flight(jobs, view.name))
+    kept_changes = KeptChanges(access, source, jobs)
+    taken = set(in_flight(jobs, view.name))
     lacking = [rest for kept in await kept_changes.lacking(view) if (rest := kept.without(taken)).paths]
     planner = _Planner(source, view.base.ref, jobs)
     carried = await asyncio.to_thread(lambda: [planner.carry(kept) for kept in lacking])
@@ -81,7 +82,8 @@ def _awaits_check(view: WorkspaceView, changes: Sequence[Change]) -> bool:
 
 async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceView) -> None:
     """Wait until the job that has opened a workspace shows what it carries, so none is carried twice."""
-    jobs, opener = access.jobs, view.base.carried_by
+    jobs = access.jobs
+    opener = view.base.carried_by
     if jobs is None or opener in ("", task.job_id):
         return
 

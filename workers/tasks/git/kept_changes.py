@@ -144,7 +144,8 @@ def _displaced(repo: pygit2.Repository, view: WorkspaceView, own: Sequence[KeptC
 
 
 def _kept(source: Source, view: WorkspaceView, lineage: Lineage) -> list[KeptChange] | None:
-    changes, published = lineage.changes, view.published
+    changes = lineage.changes
+    published = view.published
     tip = branch_tip(source, view.base.branch)
     applied = _applied(source, view, lineage)
     last = len(changes)
@@ -202,7 +203,8 @@ def _reverts(revert: Change, earlier: Change) -> bool:
 
 def _applied(source: Source, view: WorkspaceView, lineage: Lineage) -> set[int]:
     """Return the numbers of the changes that the commit of `source` has."""
-    repo, published = source.repo, view.published
+    repo = source.repo
+    published = view.published
     if published is None or not published.change or published.commit not in repo:
         return set()
     if is_merged(repo, published.commit, source.commit):

@@ -69,7 +69,8 @@ class CheckMemory:
         self.runs = dict(failed[-MAX_FAILED_TREES:]) | stacked
         self.backlog.admit(stack.items, self.moves + 1)
         # The log also has the results of preflights, of final checks and of other workers.
-        gate, whole = stack.head.gate, [run for run in self.runs[tree] if run.is_verdict]
+        gate = stack.head.gate
+        whole = [run for run in self.runs[tree] if run.is_verdict]
         has_passed = bool(whole) and whole[-1].has_passed
         if gate.is_green_at(self.head) and not has_passed:
             self.runs[tree] = [CheckRun(CheckOutcome.PASSED)]

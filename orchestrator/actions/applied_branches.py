@@ -8,7 +8,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.carrying import lacking_goals
+from codeconvoy.schemas.job.carrying import has_all_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Published
@@ -65,7 +65,7 @@ def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[App
                 if (source := _open_local(job.spec, cache)) and _is_applied(job, source, carried):
                     applied.add(workspace)
                     yield from _deletable(job.published, source)
-        if workspace in applied and not (lacking_goals(job) or job.following.unlisted):
+        if workspace in applied and has_all_goals(job):
             carried.update(state.task.carried.workspace for state in job.tasks.values() if state.task.carried)
 
 

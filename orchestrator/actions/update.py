@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import current_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.carrying import lacking_goals
+from codeconvoy.schemas.job.carrying import has_all_goals
 from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
@@ -55,8 +55,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         is_joined = running.spec is not None and running.spec.retry.is_update and running.ends_as is None
         return Continuation(running, is_ending=not is_joined)
     latest = on_result[0]
-    is_complete = not (lacking_goals(latest) or latest.following.unlisted)
-    if is_complete and await asyncio.to_thread(_is_up_to_date, view, fleet.cache):
+    if has_all_goals(latest) and await asyncio.to_thread(_is_up_to_date, view, fleet.cache):
         return Continuation(latest)
     spec = plan_update(view, on_result, jobs)
     return Continuation(

@@ -115,7 +115,8 @@ def needs_author(step: Step, state: TaskState, answer: Answer) -> bool:
 
 def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
     """Give a change to its author, unless it may only lack an earlier change that is still on its way."""
-    task, change = state.task, state.task.carried
+    task = state.task
+    change = task.carried
     assert change is not None, "the task carries a change"
     reason: Reason = check_feedback(answer, is_final=False) if answer.check_output else answer.reason
     if answer.check_output and not _is_first_open(step, state):
@@ -178,6 +179,11 @@ def lacking_goals(job: JobState | Step) -> list[CarriedChange]:
     for change in filter(None, (*unfinished, *step.job.following.pending)):
         first.setdefault(change.goal_key, change)
     return list(first.values())
+
+
+def has_all_goals(job: JobState) -> bool:
+    """Return whether a job has carried every kept goal, including those that its import could not list."""
+    return not (lacking_goals(job) or job.following.unlisted)
 
 
 def describe_lacking(step: Step) -> str:

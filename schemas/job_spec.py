@@ -354,6 +354,10 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The goal of a campaign's first task, such as a shared helper. The other tasks wait for it."""
     models: dict[str, str] = {}
     """The model of a coding agent in this job, by its role. Default: the role's, or else the program's."""
+    owner: str = ""
+    """The person or program that the job is for. The submitter claims it, and nothing verifies it."""
+    labels: dict[str, str] = {}
+    """Names and values by which jobs are found, such as `team: payments`."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

@@ -327,6 +327,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """Only a run of the check that has reused nothing but downloads decides."""
     models: dict[str, str] = {}
     """The job's `models`. Another role may take the task over."""
+    owner: str = ""
+    """The job's `owner`."""
 
     @property
     def subject(self) -> str:

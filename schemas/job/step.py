@@ -249,6 +249,7 @@ class Step:
             hooks=spec.hooks,
             prepare_inputs=spec.prepare_inputs,
             models=spec.models,
+            owner=spec.owner,
             fresh_check=self.job.switches.has_fresh_check,
         )
         state = self._with_last_round(

@@ -367,7 +367,7 @@ PYTHON = Ecosystem(
         ),
     },
     failed_tests=(
-        r"(?:FAILED|ERROR) ([^\s:]+\.py(?:::.+?)?)(?: - .*)?$",  # pytest
+        r"(?:FAILED|ERROR|SUBFAIL.*?(?= \S+::)) ([^\s:]+\.py(?:::[^\[]+?(?:\[.*?\])?)?)(?: - .*)?$",  # pytest
         r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest
     ),
     settings_files=(

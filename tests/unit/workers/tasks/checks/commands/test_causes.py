@@ -12,6 +12,11 @@ END = "\n# duration_ms 210.5\nnpm error Log: /home/x.log\nmake: *** [Makefile:2:
     ("output", "cause"),
     [
         ("E   assert 1 == 2\nFAILED test_a.py::test_b[x y] - assert 1 == 2", "test_a.py::test_b[x y] failed"),
+        ("FAILED t.py::test_p[c - d] - assert [1] == [2]", "t.py::test_p[c - d] failed"),
+        (
+            "SUBFAILED(i=2) t.py::T::test_s - 2\nSUBFAILED[a b] (i=3) t.py::T::test_s",
+            "t.py::T::test_s failed",
+        ),
         ("FAIL: test_b (a.T.test_b)\nAssertionError: 1\nFAILED (failures=1)", "test_b (a.T.test_b) failed"),
         ("not ok 1 - later # TODO\n    not ok 2 - adds\nok 3 - fine", "adds failed"),
         ("\x1b[31m✖ adds (1.2ms)\x1b[0m\n✖ failing tests:\n✖ adds (1.2ms)", "adds failed"),

@@ -12,11 +12,11 @@ import logging
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib.metadata import version
 from typing import TYPE_CHECKING
 
 from opentelemetry.trace import get_current_span
 
+from codeconvoy.orchestrator.fleet.build import build_name
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
@@ -64,14 +64,14 @@ def exporting(exporter: "SpanExporter", process: str, instance: str) -> Iterator
 
     own = {
         "service.name": SERVICE,
-        "service.version": version(SERVICE),
+        "service.version": build_name(),
         "service.instance.id": instance,
         "convoy.process": process,
     }
     provider = TracerProvider(resource=Resource.create(own), shutdown_on_exit=False)
     provider.add_span_processor(BatchSpanProcessor(exporter))
     try:
-        yield Tracing(provider.get_tracer(SERVICE, version(SERVICE)))
+        yield Tracing(provider.get_tracer(SERVICE, build_name()))
     finally:
         # The SDK's default timeout is half a minute.
         ending = threading.Thread(target=provider.shutdown, name="spans-end", daemon=True)

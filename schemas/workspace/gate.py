@@ -97,8 +97,10 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
             return replace(gate, running=(*others, begun))
         case CheckEnded(run_id=run_id, outcome=outcome, is_flaky=is_flaky):
             running = tuple(run for run in gate.running if run.run_id != run_id)
-            if running == gate.running or outcome is CheckOutcome.CANCELLED or record.is_remembered:
+            if running == gate.running or outcome is CheckOutcome.CANCELLED:
                 return replace(gate, running=running)
+            if record.is_remembered:
+                return replace(gate, running=running, reused_passes=gate.reused_passes + 1)
             if outcome is CheckOutcome.PASSED and not record.is_recheck:
                 gate = replace(gate, usual_seconds=max(gate.usual_seconds, record.seconds))
             if is_flaky:

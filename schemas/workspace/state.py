@@ -137,6 +137,8 @@ class GateState(_State, frozen=True, kw_only=True):
     running: tuple[RunningCheck, ...] = ()
     runs: int = 0
     """The number of runs that have ended with a result."""
+    reused_passes: int = 0
+    """The number of runs that were not needed, since the same files had passed, such as after a turn."""
     flaky: int = 0
     """The number of trees that have passed after failing."""
     flaky_tests: tuple[str, ...] = ()

@@ -1,6 +1,7 @@
 """A real Prometheus scrapes a real fleet: every panel has data, and each alert fires for its fault only."""
 
 import asyncio
+import json
 import re
 import signal
 import time
@@ -195,6 +196,15 @@ def test_every_figure_counts_once_in_the_fleet(watched: Watched) -> None:
     assert values("sum by (role) (convoy_tasks_total{outcome='done'})")["quick-editor"] == 1
     assert values("sum by (outcome) (convoy_checks_total) > 0") == {"passed": 1}
     assert values("sum(convoy_jobs)") == {"": 0}
+    assert values("sum by (outcome) (convoy_submissions_total)") == {"accepted": 1, "refused": 0}
+
+
+def test_the_processes_report_their_build_and_their_servers(watched: Watched) -> None:
+    values = watched.prometheus.values
+    printed = watched.fleet.convoy("--version").good().out.split()[1]
+    assert set(values("count by (version) (convoy_build_info)")) == {printed}
+    assert values("min(convoy_broker_reachable)") == {"": 1}
+    assert 0 < values("max(convoy_redis_memory_used_ratio)")[""] < 1
 
 
 @pytest.mark.parametrize("dashboard", PANELS)
@@ -239,6 +249,7 @@ def a_slow_check(watched: Watched) -> Iterator[None]:
     yield
     watched.succeeds(job_id)
     until(lambda: watched.prometheus.values("sum(convoy_gate_runs_total)") == {"": 1}, "the run is counted")
+    assert watched.prometheus.values("sum(convoy_gate_reused_passes_total) >= 1")
 
 
 @contextmanager
@@ -305,6 +316,20 @@ def a_small_budget(watched: Watched) -> Iterator[None]:
     watched.succeeds(job_id)
 
 
+@contextmanager
+def bad_submissions(watched: Watched) -> Iterator[None]:
+    """Records that are not jobs, and a job that is refused only when its repository is read."""
+    missing = json.dumps(job(watched.repo.with_name("missing"), "quick-editor")).encode()
+    values = [b"{", b"[]", b"{}", b"1", missing]
+    query = "sum(convoy_submissions_total{outcome='refused'})"
+    expected = watched.prometheus.values(query)[""] + len(values)
+    watched.fleet.ask(
+        lambda parts: write(parts, [Outgoing(parts.topics.submissions, "", value) for value in values])
+    )
+    yield
+    until(lambda: watched.prometheus.values(query) == {"": expected}, "each refusal is counted")
+
+
 FAULTS: Mapping[str, Callable[[Watched], AbstractContextManager[None]]] = {
     "ConvoyNothingLands": no_merge_ends,
     "ConvoyGateStalled": a_slow_check,
@@ -315,10 +340,11 @@ FAULTS: Mapping[str, Callable[[Watched], AbstractContextManager[None]]] = {
     "ConvoyBreakerOpen": a_model_that_fails,
     "ConvoyDeadLetters": garbage,
     "ConvoyBudgetNearlyUsedUp": a_small_budget,
+    "ConvoySubmissionsRefused": bad_submissions,
 }
 
 
-@pytest.mark.parametrize("alert", alerts())
+@pytest.mark.parametrize("alert", FAULTS)
 def test_a_fault_raises_its_alert_and_no_other(watched: Watched, alert: str) -> None:
     until(lambda: not watched.raised(), lambda: f"a healthy fleet raises none: {watched.raised()}")
     with FAULTS[alert](watched):

@@ -12,6 +12,8 @@ class GateMetrics(Observer[Workspace]):
 
     def __init__(self, registry: CollectorRegistry) -> None:
         self._runs = Counter("convoy_gate_runs", "Runs of checks by gates", registry=registry)
+        text = "Runs that gates did not need, since the same files had passed the check"
+        self._reused = Counter("convoy_gate_reused_passes", text, registry=registry)
         text = "Trees that have passed a gate's check after failing it"
         self._flaky = Counter("convoy_gate_flaky_runs", text, registry=registry)
         self._red = Counter(
@@ -24,6 +26,7 @@ class GateMetrics(Observer[Workspace]):
             for before, after in workspaces.values():
                 if before is not None:
                     self._runs.inc(after.gate.runs - before.gate.runs)
+                    self._reused.inc(after.gate.reused_passes - before.gate.reused_passes)
                     self._flaky.inc(after.gate.flaky - before.gate.flaky)
                     self._red.inc(before.gate.red is None and after.gate.red is not None)
 

@@ -14,8 +14,8 @@ from dataclasses import asdict, astuple, replace
 from hashlib import sha256
 from pathlib import Path
 
-from codeconvoy import orchestrator, schemas, workers
 from codeconvoy.orchestrator.fleet.accounts import account_named, default_account
+from codeconvoy.orchestrator.fleet.build import source_files
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.roles import Role
@@ -109,16 +109,8 @@ def _accounts(role: Role, settings: Settings) -> Iterator[Account]:
 
 def _version() -> str:
     """Identify the installed code. Its number would miss a new commit, a plug-in and an edited clone."""
-    folders = [folder for package in (schemas, workers, orchestrator) for folder in package.__path__]
     installed = filter(os.path.isdir, (*site.getsitepackages(), site.getusersitepackages()))
-    return _hash(sys.prefix, [os.stat(path).st_mtime_ns for path in (*installed, *_source_files(folders))])
-
-
-def _source_files(folders: Iterable[str]) -> Iterator[str]:
-    for top in folders:
-        for folder, below, names in os.walk(top):
-            below[:] = sorted(name for name in below if name != "__pycache__")
-            yield from (f"{folder}/{name}" for name in sorted(names) if name.endswith((".py", ".toml")))
+    return _hash(sys.prefix, [os.stat(path).st_mtime_ns for path in (*installed, *source_files())])
 
 
 def _hash(*values: object) -> str:

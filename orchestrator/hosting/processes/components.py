@@ -20,9 +20,11 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
+from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
+from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
@@ -116,6 +118,10 @@ class ComponentMaker:
     def _gates(self) -> GateMetrics:
         return GateMetrics(self._registry)
 
+    @cached_property
+    def _submissions(self) -> SubmissionMetrics:
+        return SubmissionMetrics(self._registry, self._fleet.topics)
+
     def make(self, kind: str, role: str = "") -> Component:
         """Make the component of a kind: a name of `FOLDS`, or `worker` and its role.
 
@@ -141,14 +147,20 @@ class ComponentMaker:
     async def listen(self, stop: asyncio.Event) -> None:
         await _run_until_stopped(partial(self._fleet.change_feed().listen, self._waiters), stop)
 
+    async def watch_redis(self, stop: asyncio.Event) -> None:
+        await _run_until_stopped(partial(RedisMetrics(self._registry).watch, self._fleet.redis), stop)
+
     def _fold(self, consumer: FoldConsumer[Any], name: str, health: Health) -> Engine:
         context, store = self._context(name, consumer.name, health), self._fleet.store(consumer.name)
         observer = self._observer(consumer.name)
+        count = self._submissions.count if consumer.name in (ORCHESTRATOR, Submissions.name) else None
 
         def make() -> FoldEngine[Any]:
             queues = Queues(self._fleet.bus, self._fleet.topics, self._fleet.all_roles())
             create = queues.create_for if consumer.name == ORCHESTRATOR else None
-            return FoldEngine(consumer, context, store, observer=observer, before_write=create)
+            return FoldEngine(
+                consumer, context, store, observer=observer, before_write=create, after_write=count
+            )
 
         return partial(_restarting, name, make, health, self._fleet.redact)
 

@@ -10,8 +10,9 @@ from functools import partial
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, generate_latest
+from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, Info, generate_latest
 
+from codeconvoy.orchestrator.fleet.build import build_name
 from codeconvoy.orchestrator.hosting.processes.components import Component
 from codeconvoy.schemas.errors import Unavailable
 
@@ -36,7 +37,12 @@ class StatusServer:
         age = Gauge("convoy_progress_age_seconds", text, ["component"], registry=registry)
         text = "1 while the component makes progress, else 0"
         healthy = Gauge("convoy_healthy", text, ["component"], registry=registry)
+        text = "0 while the component reaches no Kafka broker, else 1"
+        reachable = Gauge("convoy_broker_reachable", text, ["component"], registry=registry)
+        build = Info("convoy_build", "The build that this process runs", registry=registry)
+        build.info({"version": build_name()})
         for component in components:
+            reachable.labels(component.name).set_function(partial(_reaches_broker, component))
             age.labels(component.name).set_function(partial(_progress_age, component))
             healthy.labels(component.name).set_function(partial(_is_healthy, component))
         handler = type("_Bound", (_Handler,), {"registry": registry, "components": components})
@@ -63,6 +69,10 @@ def _progress_age(component: Component) -> float:
 
 def _is_healthy(component: Component) -> float:
     return float(not any(health.stall_reasons() for health in component.healths.values()))
+
+
+def _reaches_broker(component: Component) -> float:
+    return float(not any(health.is_broker_down for health in component.healths.values()))
 
 
 class _Handler(BaseHTTPRequestHandler):

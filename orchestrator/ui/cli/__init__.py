@@ -24,9 +24,9 @@ INTERRUPTED = 130
 
 def _show_version(wanted: bool) -> None:
     if wanted:
-        from importlib.metadata import version
+        from codeconvoy.orchestrator.fleet.build import build_name
 
-        sys.stdout.write(f"convoy {version('codeconvoy')}\n")
+        sys.stdout.write(f"convoy {build_name()}\n")
         raise typer.Exit
 
 

@@ -10,9 +10,12 @@ import yaml
 from prometheus_client import CollectorRegistry, generate_latest
 from redis.asyncio import Redis
 
+from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
 from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.safeguards.chain import Chain
@@ -43,6 +46,13 @@ HEALTHY = {
     'convoy_breaker_state{provider="openai",state="closed"}': "1 1 0 1x57",
     'convoy_dead_letters_total{engine="isort"}': "0x60",
     "convoy_jobs_nearly_out_of_budget": "0x60",
+    'convoy_job_seconds_count{status="succeeded"}': "0+9x60",
+    'convoy_job_seconds_count{status="failed"}': "0+1x60",
+    'convoy_submissions_total{outcome="refused"}': "0x40 1x20",
+    'convoy_broker_reachable{component="git"}': "1x44 0 1x14",
+    "convoy_redis_memory_used_ratio": "0.5x60",
+    'convoy_build_info{version="a"}': "1x60",
+    'convoy_build_info{version="a",instance="second"}': "1x60",
 }
 """Series of a fleet at work, with a value each minute."""
 FAULTS: Mapping[str, Mapping[str, str]] = {
@@ -58,7 +68,13 @@ FAULTS: Mapping[str, Mapping[str, str]] = {
     "ConvoyBreakerOpen": {'convoy_breaker_state{provider="openai",state="closed"}': "0x60"},
     "ConvoyDeadLetters": {'convoy_dead_letters_total{engine="isort"}': "0x40 1x20"},
     "ConvoyBudgetNearlyUsedUp": {"convoy_jobs_nearly_out_of_budget": "1x60"},
+    "ConvoyJobsFailing": {'convoy_job_seconds_count{status="succeeded"}': "0+2x60"},
+    "ConvoySubmissionsRefused": {'convoy_submissions_total{outcome="refused"}': "0x40 3x20"},
+    "ConvoyBrokerLost": {'convoy_broker_reachable{component="git"}': "1x40 0x20"},
+    "ConvoyRedisNearlyFull": {"convoy_redis_memory_used_ratio": "0.5+0.01x60"},
+    "ConvoyMixedVersions": {'convoy_build_info{version="b",instance="third"}': "1x60"},
 }
+OLD_RELEASE = {'convoy_healthy{component="git",instance="third"}': "1x60"}
 HANGING = {'convoy_healthy{component="projector"}': "1 1 0x58"}
 
 
@@ -68,6 +84,8 @@ def exposed() -> str:
     registry = CollectorRegistry()
     Families(registry)
     GateMetrics(registry)
+    RedisMetrics(registry)
+    SubmissionMetrics(registry, Topics("p"))
     ModelMetrics(registry)
     JobMetrics(registry, lambda: time.time_ns() // 1_000_000)
     StatusServer(registry, (), "127.0.0.1", 0).close()
@@ -136,6 +154,7 @@ def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path
     cases = [case(name, "healthy", {}, fires=False) for name in FAULTS]
     cases += [case(name, "faulty", fault, fires=True) for name, fault in FAULTS.items()]
     cases.append(case("ConvoyComponentMissing", "hanging", HANGING, fires=True))
+    cases.append(case("ConvoyMixedVersions", "an old release", OLD_RELEASE, fires=True))
     file = tmp_path / "alerts.yml"
     file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": cases}))
     promtool("test", "rules", str(file))

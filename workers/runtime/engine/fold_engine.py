@@ -52,9 +52,12 @@ class FoldEngine(Generic[S]):
         limits: FoldLimits | None = None,
         observer: Observer[S] | None = None,
         before_write: Callable[[Sequence[Outgoing]], Awaitable[None]] | None = None,
+        after_write: Callable[[Sequence[Outgoing]], None] | None = None,
     ) -> None:
-        """`before_write` is given the outputs of each batch, and may create their topics."""
+        """`before_write` is given the outputs of each batch, and may create their topics. `after_write` is
+        given them once the batch is stored, without those that were only sent again."""
         self._before_write = before_write
+        self._after_write = after_write
         self._declared, self._context, self._limits = consumer, context, limits or FoldLimits()
         self._metrics, self._now = context.metrics, context.now
         self._commit_seconds = context.metrics.commit_seconds
@@ -92,6 +95,7 @@ class FoldEngine(Generic[S]):
         clock, last_skip_check = asyncio.get_running_loop().time, 0.0
         while not stop.is_set():
             records = await consumer.poll(limits.batch, self._poll_seconds(clock()))
+            context.health.is_broker_down = consumer.is_broker_down
             began = clock()
             batches = await self._fold(records)
             if began >= self._tick_at:
@@ -236,6 +240,9 @@ class FoldEngine(Generic[S]):
                 await self._before_write(outputs)
             await producer.write(outputs)
         await self._states.store(batches)
+        if self._after_write is not None:
+            for batch in batches.values():
+                self._after_write(batch.outputs)
 
     async def _commit(self, consumer: Consumer) -> None:
         """Commit N. If that fails, the next one does it."""

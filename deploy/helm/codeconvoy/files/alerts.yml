@@ -1,4 +1,4 @@
-# Each alert has a runbook in docs/guides/runbook.md. Its fault is in both tests called test_monitoring.py.
+# Each alert has a runbook in docs/guides/runbook.md, and a fault in tests/unit/repository/test_monitoring.py.
 groups:
   - name: codeconvoy
     rules:
@@ -81,3 +81,45 @@ groups:
         annotations:
           summary: "{{ $value }} jobs have used 90% of their budget"
           runbook: docs/guides/runbook.md#a-budget-is-nearly-used-up
+
+      - alert: ConvoyJobsFailing
+        expr: >
+          sum(increase(convoy_job_seconds_count{status=~"failed|timed_out|partial"}[60m])) > 2.5
+          > sum(increase(convoy_job_seconds_count{status="succeeded"}[60m])) / 3
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value | printf "%.0f" }} jobs have failed in the last hour, which is over a quarter'
+          runbook: docs/guides/runbook.md#jobs-are-failing
+
+      - alert: ConvoySubmissionsRefused
+        expr: sum(increase(convoy_submissions_total{outcome="refused"}[15m])) > 2.5
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value | printf "%.0f" }} submissions were refused in 15 minutes'
+          runbook: docs/guides/runbook.md#submissions-are-refused
+
+      - alert: ConvoyBrokerLost
+        # A component that restarts needs some seconds to notice the outage again.
+        expr: count(min_over_time(convoy_broker_reachable[1m]) == 0) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} components reach no Kafka broker"
+          runbook: docs/guides/runbook.md#the-broker-is-lost
+
+      - alert: ConvoyRedisNearlyFull
+        expr: max(convoy_redis_memory_used_ratio) > 0.8
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Redis uses {{ $value | humanizePercentage }} of its memory"
+          runbook: docs/guides/runbook.md#redis-is-nearly-full
+
+      - alert: ConvoyMixedVersions
+        # Older releases have no metric of their build, and count as one more version.
+        expr: count(count by (version) (convoy_build_info or on (instance) convoy_healthy)) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The fleet's processes run {{ $value }} different builds"
+          runbook: docs/guides/runbook.md#versions-are-mixed

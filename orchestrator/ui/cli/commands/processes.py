@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import Traced
 from codeconvoy.orchestrator.hosting.processes.access import prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
-from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker, run_all
+from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker, Engine, run_all
 from codeconvoy.orchestrator.hosting.processes.drain import begin_drain, begin_graceful_drain
 from codeconvoy.orchestrator.hosting.processes.host import Host
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
@@ -221,8 +221,13 @@ async def _serve(
             finally:
                 stop.set()
 
+        engines: list[Engine] = [run_host]
+        if has_workers:
+            engines.append(listen)
+        if any(kind == "orchestrator" for kind, _ in wanted):
+            engines.append(maker.watch_redis)
         try:
-            await run_all([run_host, listen] if has_workers else [run_host], asyncio.Event())
+            await run_all(engines, asyncio.Event())
         finally:
             if server is not None:
                 server.close()

@@ -1,0 +1,28 @@
+"""The Prometheus metric of submissions. It counts answers, since two different folds can refuse."""
+
+from collections.abc import Sequence
+
+import msgspec
+from prometheus_client import CollectorRegistry, Counter
+
+from codeconvoy.schemas.submissions import SubmissionAnswer
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+
+
+class SubmissionMetrics:
+    """Counts the answers that this process writes, so a sum over all processes is right."""
+
+    def __init__(self, registry: CollectorRegistry, topics: Topics) -> None:
+        self._topic = topics.submission_answers
+        text = "Submitted jobs and commands, by their answer"
+        submissions = Counter("convoy_submissions", text, ["outcome"], registry=registry)
+        self._accepted = submissions.labels("accepted")
+        self._refused = submissions.labels("refused")
+
+    def count(self, outputs: Sequence[Outgoing]) -> None:
+        for output in outputs:
+            if output.topic == self._topic:
+                answer = msgspec.json.decode(output.value, type=SubmissionAnswer)
+                counter = self._accepted if answer.job_id else self._refused
+                counter.inc()

@@ -5,7 +5,8 @@ info:
   version: 1.0.0
   description: |
     The topics of a fleet with the prefix `convoy` (CONVOY_PREFIX). Programs write only
-    `convoy.submissions`, and read `convoy.submissions.answers`; the operations are those of the fleet.
+    `convoy.submissions`, and read `convoy.submissions.answers` and `convoy.submissions.updates`.
+    The operations are those of the fleet.
 
     Avro values are in Avro's single-object encoding: the bytes C3 01, the schema's CRC-64-AVRO fingerprint in
     little-endian order, the record. With CONVOY_SCHEMA_REGISTRY they are in the framing of Confluent's registry.
@@ -62,6 +63,32 @@ channels:
             key:
               type: string
               description: the submission's key.
+            bindingVersion: 0.5.0
+    bindings:
+      kafka:
+        partitions: 12
+        topicConfiguration:
+          cleanup.policy:
+          - delete
+          retention.ms: 2592000000
+          max.message.bytes: 1114112
+        bindingVersion: 0.5.0
+  submission_updates:
+    address: convoy.submissions.updates
+    description: Requests to a person and ends of jobs, as JSON.
+    messages:
+      submission_updates:
+        contentType: application/json
+        payload:
+          oneOf:
+          - $ref: '#/components/schemas/PersonNeeded'
+          - $ref: '#/components/schemas/GoalsListed'
+          - $ref: '#/components/schemas/JobEnded'
+        bindings:
+          kafka:
+            key:
+              type: string
+              description: the submission's key, or else the job's id.
             bindingVersion: 0.5.0
     bindings:
       kafka:
@@ -257,6 +284,10 @@ operations:
     action: send
     channel:
       $ref: '#/channels/submission_answers'
+  orchestrator.writes.submission_updates:
+    action: send
+    channel:
+      $ref: '#/channels/submission_updates'
   orchestrator.writes.jobs:
     action: send
     channel:
@@ -518,7 +549,7 @@ components:
       additionalProperties: false
     CancelCommand:
       title: CancelCommand
-      description: Stop one task, and keep its draft. The text is the reason.
+      description: Stop one task and keep its draft or, without `task_id`, cancel the job. The text is the reason.
       type: object
       properties:
         command:
@@ -543,7 +574,6 @@ components:
       required:
       - command
       - job_id
-      - task_id
       additionalProperties: false
     CarriedAnswer:
       title: CarriedAnswer
@@ -635,6 +665,66 @@ components:
       - job_id
       - text
       additionalProperties: false
+    GoalOutcome:
+      title: GoalOutcome
+      description: A goal of a job that has ended.
+      type: object
+      properties:
+        id:
+          description: Stays the same in retries and follow-ups; empty if the job ended before the goal had a task.
+          type: string
+        task_id:
+          description: The task to name in a command.
+          type: string
+        name:
+          description: The task's `id` in the submission.
+          type: string
+        title:
+          type: string
+        state:
+          description: '`ready` if it is on the branch, `done` if it needed no change, or else `stopped` or `dropped`.'
+          type: string
+        detail:
+          type: string
+      required:
+      - id
+      - task_id
+      - name
+      - title
+      - state
+      - detail
+    GoalsListed:
+      title: GoalsListed
+      description: Goals for which the record of a large job's end has no room. They are written before that record.
+      type: object
+      properties:
+        event:
+          enum:
+          - goals
+        id:
+          type: string
+        job_id:
+          type: string
+        owner:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        timestamp:
+          type: integer
+        goals:
+          type: array
+          items:
+            $ref: '#/components/schemas/GoalOutcome'
+      required:
+      - event
+      - id
+      - job_id
+      - owner
+      - labels
+      - timestamp
+      - goals
     HumanSpec:
       title: HumanSpec
       description: How long a conflict waits for a person, and the strategy that applies if nobody answers.
@@ -677,6 +767,70 @@ components:
       required:
       - issue
       additionalProperties: false
+    JobEnded:
+      title: JobEnded
+      description: A job has ended. This is its last update.
+      type: object
+      properties:
+        event:
+          enum:
+          - ended
+        id:
+          type: string
+        job_id:
+          type: string
+        owner:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        timestamp:
+          type: integer
+        status:
+          $ref: '#/components/schemas/JobStatus'
+        reason:
+          type: string
+        workspace:
+          type: string
+        branch:
+          description: Empty if nothing was published.
+          type: string
+        commit:
+          type: string
+        pull_request:
+          description: The URL of the pull request; empty if there is none.
+          type: string
+        cost_usd:
+          description: The cost that was known at the end. A model call that was still running may change it.
+          type: number
+        retry_of:
+          description: The id of the job that this one retries; empty if there is none.
+          type: string
+        goal_count:
+          description: If this exceeds the length of `goals`, the others are in updates with the event `goals`.
+          type: integer
+        goals:
+          type: array
+          items:
+            $ref: '#/components/schemas/GoalOutcome'
+      required:
+      - event
+      - id
+      - job_id
+      - owner
+      - labels
+      - timestamp
+      - status
+      - reason
+      - workspace
+      - branch
+      - commit
+      - pull_request
+      - cost_usd
+      - retry_of
+      - goal_count
+      - goals
     JobSpec:
       title: JobSpec
       description: 'A job: what to do to which files of which repository, by whom, and within which limits.'
@@ -942,9 +1096,32 @@ components:
           additionalProperties:
             type: string
           default: {}
+        owner:
+          description: The person or program that the job is for. The submitter claims it, and nothing verifies
+            it.
+          type: string
+          default: ''
+        labels:
+          description: 'Names and values by which jobs are found, such as `team: payments`.'
+          type: object
+          additionalProperties:
+            type: string
+          default: {}
       required:
       - repository
       additionalProperties: false
+    JobStatus:
+      title: JobStatus
+      description: The status of a job. All but the first two are final.
+      enum:
+      - budget_exhausted
+      - cancelled
+      - ending
+      - failed
+      - partial
+      - running
+      - succeeded
+      - timed_out
     OnMove:
       title: OnMove
       description: What happens to a running agent if a file that it was shown changes.
@@ -952,6 +1129,78 @@ components:
       - ignore
       - restart
       - tell
+    PersonNeeded:
+      title: PersonNeeded
+      description: A job needs an answer or a decision.
+      type: object
+      properties:
+        event:
+          enum:
+          - needs_person
+        id:
+          type: string
+        job_id:
+          type: string
+        owner:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        timestamp:
+          type: integer
+        kind:
+          $ref: '#/components/schemas/RequestKind'
+        goal_id:
+          description: Empty for a pilot, which belongs to the whole job.
+          type: string
+        text:
+          description: The question, or what is to be decided.
+          type: string
+        replies:
+          description: The possible answers, as records for `submissions`. Choose one, and fill in `by` and any
+            `text`.
+          type: array
+          items:
+            anyOf:
+            - $ref: '#/components/schemas/TellCommand'
+            - $ref: '#/components/schemas/AnswerCommand'
+            - $ref: '#/components/schemas/ApproveCommand'
+            - $ref: '#/components/schemas/RejectCommand'
+            - $ref: '#/components/schemas/CancelCommand'
+            - $ref: '#/components/schemas/RetryCommand'
+            - $ref: '#/components/schemas/RuleCommand'
+            - $ref: '#/components/schemas/GoalCommand'
+            - $ref: '#/components/schemas/ProceedCommand'
+            discriminator:
+              propertyName: command
+              mapping:
+                tell: '#/components/schemas/TellCommand'
+                answer: '#/components/schemas/AnswerCommand'
+                approve: '#/components/schemas/ApproveCommand'
+                reject: '#/components/schemas/RejectCommand'
+                cancel: '#/components/schemas/CancelCommand'
+                retry: '#/components/schemas/RetryCommand'
+                rule: '#/components/schemas/RuleCommand'
+                goal: '#/components/schemas/GoalCommand'
+                proceed: '#/components/schemas/ProceedCommand'
+        commands:
+          description: The commands for a person at a terminal.
+          type: array
+          items:
+            type: string
+      required:
+      - event
+      - id
+      - job_id
+      - owner
+      - labels
+      - timestamp
+      - kind
+      - goal_id
+      - text
+      - replies
+      - commands
     Pipeline:
       title: Pipeline
       description: The roles of each stage. An empty stage is skipped.
@@ -1081,6 +1330,14 @@ components:
       - job_id
       - task_id
       additionalProperties: false
+    RequestKind:
+      title: RequestKind
+      description: What a job needs a person for.
+      enum:
+      - conflict
+      - pilot
+      - question
+      - vote
     RetriedTask:
       title: RetriedTask
       description: How far earlier jobs got with a task.
@@ -1331,6 +1588,18 @@ components:
         remedy:
           type: string
           default: ''
+        roles:
+          description: The roles that an accepted job will call, including those of its default `pipeline`.
+          type: array
+          items:
+            type: string
+          default: []
+        warnings:
+          description: One for each of these roles that has no running worker.
+          type: array
+          items:
+            type: string
+          default: []
       required:
       - partition
       - offset

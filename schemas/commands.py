@@ -5,6 +5,7 @@ from typing import Annotated
 import msgspec
 
 from codeconvoy.schemas.job_facts import (
+    CancelRequested,
     CommandAction,
     GoalAdded,
     MessageSent,
@@ -58,9 +59,10 @@ class RejectCommand(_OfTask, frozen=True, kw_only=True, tag="reject"):
     text: str = ""
 
 
-class CancelCommand(_OfTask, frozen=True, kw_only=True, tag="cancel"):
-    """Stop one task, and keep its draft. The text is the reason."""
+class CancelCommand(_Command, frozen=True, kw_only=True, tag="cancel"):
+    """Stop one task and keep its draft or, without `task_id`, cancel the job. The text is the reason."""
 
+    task_id: _Id | msgspec.UnsetType = msgspec.UNSET
     text: str = ""
 
 
@@ -104,6 +106,8 @@ def action_of(command: TaskCommand) -> CommandAction:
             approved = isinstance(command, ApproveCommand)
             return VoteCast(task_id=command.task_id, approved=approved, person=by, comment=command.text)
         case CancelCommand():
+            if command.task_id is msgspec.UNSET:
+                return CancelRequested(requested_by=by, reason=command.text)
             return StopRequested(task_id=command.task_id, by=by, reason=command.text)
         case RetryCommand():
             return ResumeRequested(task_id=command.task_id, by=by)

@@ -43,6 +43,10 @@ class Unavailable(ConvoyError):
         """Seconds within which a retry may succeed; None if unknown."""
 
 
+class Forbidden(Unavailable):
+    """The broker's ACLs or policies forbid a request, so repeating it does not help."""
+
+
 class NoSandbox(Unavailable):
     """This machine can't make a sandbox."""
 

@@ -320,7 +320,14 @@ class GoalAdded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
 
 
 CommandAction = (
-    MessageSent | VoteCast | StopRequested | ResumeRequested | RuleAdded | PilotApproved | GoalAdded
+    MessageSent
+    | VoteCast
+    | StopRequested
+    | ResumeRequested
+    | RuleAdded
+    | PilotApproved
+    | GoalAdded
+    | CancelRequested
 )
 
 

@@ -19,13 +19,19 @@ class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     field: str = ""
     reason: str = ""
     remedy: str = ""
+    roles: tuple[str, ...] = ()
+    """The roles that an accepted job will call, including those of its default `pipeline`."""
+    warnings: tuple[str, ...] = ()
+    """One for each of these roles that has no running worker."""
 
 
-def answer_to(submission: Submission, outcome: str | Refusal) -> bytes:
+def answer_to(submission: Submission, outcome: str | Refusal, roles: tuple[str, ...] = ()) -> bytes:
     """Encode the answer as JSON. `outcome` is the id of the job, or why there is none."""
     partition, offset = submission.partition, submission.offset
     if isinstance(outcome, str):
-        return msgspec.json.encode(SubmissionAnswer(partition=partition, offset=offset, job_id=outcome))
+        return msgspec.json.encode(
+            SubmissionAnswer(partition=partition, offset=offset, job_id=outcome, roles=roles)
+        )
     return msgspec.json.encode(
         SubmissionAnswer(
             partition=partition,

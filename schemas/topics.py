@@ -79,6 +79,11 @@ class Topics:
         return f"{self.prefix}.submissions.answers"
 
     @property
+    def submission_updates(self) -> str:
+        """Requests to a person and ends of jobs, as JSON. Key: the submission's key, or else the job's id."""
+        return f"{self.prefix}.submissions.updates"
+
+    @property
     def proposals(self) -> str:
         """The proposals of agents, git and people, kept for ever. Key: workspace."""
         return f"{self.prefix}.proposals"
@@ -120,6 +125,7 @@ class Topics:
             # Uncompressed, so that the broker applies the limit to what a reader gets.
             self.submissions: _MONTH | _sized(MAX_RECORD_BYTES) | {"compression.type": "uncompressed"},
             self.submission_answers: _MONTH | _sized(MAX_MESSAGE_BYTES),
+            self.submission_updates: _MONTH | _sized(MAX_MESSAGE_BYTES),
             self.proposals: _FOREVER | _sized(MAX_LARGE_MESSAGE_BYTES),
             self.results: _MONTH | _sized(MAX_LARGE_MESSAGE_BYTES),
             self.events: _FOREVER | _sized(MAX_MESSAGE_BYTES),

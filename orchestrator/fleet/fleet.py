@@ -181,7 +181,7 @@ class Fleet:
 
 def wrong_partitions(topics: Topics, counts: Mapping[str, int]) -> BadInput | None:
     # Users' clients may have created these before the first process of the fleet. No history depends on them.
-    any_count = {topics.submissions, topics.submission_answers}
+    any_count = {topics.submissions, topics.submission_answers, topics.submission_updates}
     for name, count in counts.items():
         if count != topics.partitions and name not in any_count:
             return BadInput(

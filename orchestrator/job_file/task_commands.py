@@ -13,7 +13,8 @@ from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 _FIELDS = (
     "Give command (tell, answer, approve, reject, cancel, retry, rule, goal or proceed), job_id, task_id and "
-    "text; an answer also has question, a retry no text, a rule or goal no task_id, and proceed neither"
+    "text; an answer also has question, a retry no text, a rule or goal no task_id, and proceed neither. "
+    "To cancel a whole job, leave out task_id"
 )
 
 
@@ -28,7 +29,7 @@ def read_command(fields: Mapping[str, object]) -> TaskCommand:
     except (msgspec.ValidationError, UnicodeError) as error:
         raise BadInput("command", str(error), _FIELDS) from error
     for name in ("job_id", "task_id", "by"):
-        if not getattr(command, name, "").isprintable():
+        if not (getattr(command, name, "") or "").isprintable():
             raise BadInput(name, "it holds a character that is not printable", "Leave that out")
     if (text := getattr(command, "text", "")) or isinstance(
         command, TellCommand | AnswerCommand | RuleCommand | GoalCommand

@@ -8,18 +8,28 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.service.spread import partition_for, turns_in
 from codeconvoy.orchestrator.service.submissions import submitted_job
+from codeconvoy.orchestrator.service.updates import updates_between
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say, StartFollowUp
 from codeconvoy.schemas.job.waits import next_look, timed_facts
 from codeconvoy.schemas.job.work_kinds import lane_of
-from codeconvoy.schemas.job_facts import FactPayload, Heartbeat, JobFact, JobSubmitted, Submission
+from codeconvoy.schemas.job_facts import (
+    CommandSubmitted,
+    FactPayload,
+    Heartbeat,
+    JobFact,
+    JobSubmitted,
+    Submission,
+)
+from codeconvoy.schemas.job_spec import JobMode, JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import PRIORITY_HEADER
@@ -54,9 +64,19 @@ class Orchestrator(JobConsumer):
         after, commands = job_fold.fold(state, fact)
         if begins and (submitted := context_in(record.headers)):
             after = msgspec.structs.replace(after, trace=submitted[TRACEPARENT].decode())
-        return after, carried(self._carry_out(after, commands, now), _cause(after, record))
+        outputs = self._carry_out(after, fact, commands, now) + self._updates(state, after)
+        return after, carried(outputs, _cause(after, record))
 
-    def _carry_out(self, job: JobState, commands: Iterable[Command], now: int) -> list[Outgoing]:
+    def _updates(self, before: JobState, after: JobState) -> list[Outgoing]:
+        key = key_text(after.submissions.first.key) or after.job_id
+        return [
+            Outgoing(self._topics.submission_updates, key, msgspec.json.encode(update))
+            for update in updates_between(before, after)
+        ]
+
+    def _carry_out(
+        self, job: JobState, fact: JobFact, commands: Iterable[Command], now: int
+    ) -> list[Outgoing]:
         outputs = []
         for command in commands:
             match command:
@@ -67,13 +87,17 @@ class Orchestrator(JobConsumer):
                 case Say(payload=payload):
                     outputs += self._facts(job, [payload], now)
                 case AnswerSubmission(submission=submission, refusal=refusal):
-                    outputs.append(self._answer(submission, refusal or job.job_id))
+                    is_command = isinstance(fact.payload, CommandSubmitted)
+                    roles = () if is_command or job.spec is None else _roles_called(job.spec)
+                    outputs.append(self._answer(submission, refusal or job.job_id, roles))
                 case StartFollowUp():
                     outputs.append(self._follow_up(command, now))
         return outputs
 
-    def _answer(self, submission: Submission, outcome: str | Refusal) -> Outgoing:
-        answer = answer_to(submission, outcome)
+    def _answer(
+        self, submission: Submission, outcome: str | Refusal, roles: tuple[str, ...] = ()
+    ) -> Outgoing:
+        answer = answer_to(submission, outcome, roles)
         return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
 
     def _follow_up(self, command: StartFollowUp, now: int) -> Outgoing:
@@ -123,6 +147,13 @@ class Orchestrator(JobConsumer):
             for number, payload in enumerate(payloads)
         )
         return [Outgoing(self._topics.jobs, job.job_id, self._codec.encode(fact)) for fact in facts]
+
+
+def _roles_called(spec: JobSpec) -> tuple[str, ...]:
+    """Return the roles of a job's agents, and the runner if the job has commands or tests to run."""
+    has_tests = spec.accept.tester or (spec.pipeline.test and JobMode.FILES in spec.mode)
+    needs_runner = spec.check or spec.prepare or spec.until or has_tests
+    return (*roles_asked(spec), RUNNER_ROLE) if needs_runner else roles_asked(spec)
 
 
 def _fact_id(job: JobState, payload: FactPayload, number: int) -> str:

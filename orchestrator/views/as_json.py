@@ -18,8 +18,7 @@ from codeconvoy.schemas.workspace.state import GateState
 
 def job_json(view: JobView, now: int) -> dict[str, Any]:
     job = view.job
-    # Without changes no branch is written.
-    published = job.published if job.published is not None and job.published.commits else None
+    published = view.published
     return {
         "job_id": job.job_id,
         "status": job.status,

@@ -22,6 +22,8 @@ from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, 
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.reasons import TakenOver, short_form
 
+NOT_PUBLISHED = "finished, but not on the result branch"
+
 
 class GoalState(StrEnum):
     """The state of a goal. The order is that of urgency: a short list shows the first ones."""

@@ -34,7 +34,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.messages import AgentQuestion
-from codeconvoy.schemas.results import Overlap, PullRequestLink, Worked
+from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
@@ -89,6 +89,12 @@ class JobView:
         if job.published is not None and job.published.branch:
             return job.published.branch
         return self.observed.branch
+
+    @property
+    def published(self) -> Published | None:
+        """The latest publication; None if it had no changes, since then no branch is written."""
+        published = self.job.published
+        return published if published is not None and published.commits else None
 
     @property
     def unit_counts(self) -> dict[str, int]:

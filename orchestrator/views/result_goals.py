@@ -5,7 +5,14 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, reduce
 
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, goals_of, supersedes
+from codeconvoy.orchestrator.views.goals import (
+    NOT_PUBLISHED,
+    GoalState,
+    GoalView,
+    ResultState,
+    goals_of,
+    supersedes,
+)
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.undone import UNDONE
@@ -246,7 +253,7 @@ def _on_branch(
         return goal.standing_as(ResultState.APPLIED)
     if not all(map(workspace.is_published, kept)):
         if job.ended:
-            return goal.standing_as(ResultState.STOPPED, "finished, but not on the result branch")
+            return goal.standing_as(ResultState.STOPPED, NOT_PUBLISHED)
     elif standing.is_discarded:
         return goal.standing_as(ResultState.DROPPED, "removed with git")
     paths = set().union(*map(workspace.kept_paths, kept))

@@ -31,7 +31,7 @@ from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import MAX_END_CHARS, Propose, Say, Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job.written_tests import kept_tests
-from codeconvoy.schemas.job_facts import CloseAnswered, JobFinished, JobStatus
+from codeconvoy.schemas.job_facts import CancelRequested, CloseAnswered, JobFinished, JobStatus
 from codeconvoy.schemas.proposals import Close
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
@@ -60,6 +60,12 @@ def give_up(step: Step, status: JobStatus, reason: str) -> None:
     if step.job.status is JobStatus.RUNNING:
         step.change(status=JobStatus.ENDING)
     _void(step, reason, [s for s in step.tasks.values() if not kind_of(s.task.work).survives_cancel])
+
+
+def on_cancel_requested(step: Step, request: CancelRequested) -> None:
+    step.change(is_cancel_requested=True)
+    reason = f"cancelled by {request.requested_by}"
+    give_up(step, JobStatus.CANCELLED, f"{reason}: {request.reason}" if request.reason else reason)
 
 
 def end_by_budget(step: Step, reason: str) -> None:

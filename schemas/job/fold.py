@@ -19,7 +19,7 @@ from codeconvoy.schemas import budget
 from codeconvoy.schemas.job.beginning import on_submitted
 from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
-from codeconvoy.schemas.job.ends import end_if_over, give_up, on_close_answered
+from codeconvoy.schemas.job.ends import end_if_over, on_cancel_requested, on_close_answered
 from codeconvoy.schemas.job.following import follow_ref
 from codeconvoy.schemas.job.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
@@ -47,7 +47,6 @@ from codeconvoy.schemas.job_facts import (
     JobFact,
     JobFinished,
     JobRestored,
-    JobStatus,
     JobSubmitted,
     MergeBegun,
     Queued,
@@ -145,9 +144,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             on_delayed(step, payload)
         case CloseAnswered():
             on_close_answered(step, payload)
-        case CancelRequested(requested_by=who, reason=why):
-            step.change(is_cancel_requested=True)
-            give_up(step, JobStatus.CANCELLED, f"cancelled by {who}" + (f": {why}" if why else ""))
+        case CancelRequested():
+            on_cancel_requested(step, payload)
 
 
 def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:

@@ -5,9 +5,11 @@ from msgspec.structs import replace
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.added_goals import add_goal, listed_goals
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.campaign.tasks import approve_pilot
+from codeconvoy.schemas.job.ends import on_cancel_requested
 from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.resuming import resume_task
 from codeconvoy.schemas.job.review_held import advance_held
@@ -18,6 +20,7 @@ from codeconvoy.schemas.job.stopping import author_of, on_stop_requested
 from codeconvoy.schemas.job.talk import on_message, on_rule, with_message, without_answer
 from codeconvoy.schemas.job.voting import on_vote_cast
 from codeconvoy.schemas.job_facts import (
+    CancelRequested,
     CommandSubmitted,
     GoalAdded,
     JobStatus,
@@ -50,7 +53,7 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
     if step.job.spec is None:
         remedy = "Give the whole id, as `convoy jobs -o json` prints it"
         raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)
-    if isinstance(action, RuleAdded | GoalAdded | PilotApproved):
+    if isinstance(action, RuleAdded | GoalAdded | PilotApproved | CancelRequested):
         _apply_to_job(step, action)
         return AnswerSubmission(submission, None)
     state = _find_task(step, action.task_id)
@@ -71,7 +74,7 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
     return AnswerSubmission(submission, None)
 
 
-def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved) -> None:
+def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved | CancelRequested) -> None:
     """Apply a command, unless the job shows that it is a repetition."""
     match action:
         case RuleAdded() if action.text not in step.job.rule_texts:
@@ -83,6 +86,10 @@ def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved) -> 
         case PilotApproved() if step.job.campaign.pilot is not Pilot.APPROVED:
             _check_running(step.job, "Continue it with `convoy retry`")
             approve_pilot(step)
+        case CancelRequested() if not step.job.is_cancel_requested:
+            if step.job.ended:
+                raise BadInput("job_id", "the job has ended", "To take its work back, use `convoy undo`")
+            on_cancel_requested(step, replace(action, reason=action.reason[:MAX_REASON_CHARS]))
 
 
 def _apply_to_task(

@@ -24,7 +24,6 @@ from tests.support.waits import WAIT_SECONDS
 
 DOCS = Path(__file__).parents[2] / "docs"
 EXAMPLES = DOCS / "examples" / "submit"
-JOB_FACT = DOCS.parent / "schemas" / "job_fact.avsc"
 
 
 @pytest.fixture
@@ -124,7 +123,7 @@ def test_a_program_submits_a_job_and_waits_for_the_answer(
     assert done.returncode == 0, done
     assert fleet.ended(done.stdout.strip()).status is JobStatus.SUCCEEDED, done
     if language == "python":
-        follow = [sys.executable, str(EXAMPLES / "follow.py"), done.stdout.strip(), str(JOB_FACT)]
+        follow = [sys.executable, str(EXAMPLES / "follow.py"), done.stdout.strip()]
         followed = run(fleet, follow, tmp_path)
         assert followed.returncode == 0, followed
         assert followed.stdout.splitlines()[-1].startswith("succeeded "), followed

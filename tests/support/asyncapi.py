@@ -18,7 +18,9 @@ from codeconvoy.schemas import (
     campaign_records,
     commands,
     events,
+    job_facts,
     job_spec,
+    job_updates,
     messages,
     services,
     submissions,
@@ -35,6 +37,7 @@ TOPICS = Topics()
 CHANNELS = {
     TOPICS.submissions: "submissions",
     TOPICS.submission_answers: "submission_answers",
+    TOPICS.submission_updates: "submission_updates",
     TOPICS.proposals: "proposals",
     TOPICS.results: "results",
     TOPICS.events: "events",
@@ -46,11 +49,13 @@ QUEUES = "tasks"
 JSON_RECORDS = {
     TOPICS.submissions: (JobSpec, *get_args(commands.TaskCommand)),
     TOPICS.submission_answers: (SubmissionAnswer,),
+    TOPICS.submission_updates: get_args(job_updates.JobUpdate),
 }
 AVRO = "application/vnd.apache.avro;version=1.9.0"
 DESCRIPTION = f"""\
 The topics of a fleet with the prefix `{TOPICS.prefix}` (CONVOY_PREFIX). Programs write only
-`{TOPICS.submissions}`, and read `{TOPICS.submission_answers}`; the operations are those of the fleet.
+`{TOPICS.submissions}`, and read `{TOPICS.submission_answers}` and `{TOPICS.submission_updates}`.
+The operations are those of the fleet.
 
 Avro values are in Avro's single-object encoding: the bytes C3 01, the schema's CRC-64-AVRO fingerprint in
 little-endian order, the record. With CONVOY_SCHEMA_REGISTRY they are in the framing of Confluent's registry.
@@ -150,7 +155,18 @@ def _schemas() -> dict[str, Any]:
     _, found = msgspec.json.schema_components(
         sum(JSON_RECORDS.values(), ()), ref_template="#/components/schemas/{name}"
     )
-    modules = (campaign_records, commands, messages, job_spec, services, submissions, events, answers)
+    modules = (
+        campaign_records,
+        commands,
+        messages,
+        job_spec,
+        services,
+        submissions,
+        events,
+        answers,
+        job_updates,
+        job_facts,
+    )
     for name, schema in found.items():
         cls = next(getattr(module, name) for module in modules if hasattr(module, name))
         if "properties" in schema:

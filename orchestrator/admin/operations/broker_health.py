@@ -78,7 +78,7 @@ async def diagnose_broker(
             if not any((Resource.TOPIC, name) in allowed for name in set(wanted) - counts.keys()):
                 yield _topics(topics, wanted, counts)  # else some are hidden, which is about rights
             yield await _try_topic(bus, admin, topics, allowed)
-            yield _rights(needed, allowed, processes, user)
+            yield _rights(topics, needed, allowed, processes, user)
             if (wrong := await asyncio.to_thread(_settings, admin, topics, tuple(counts))) is not None:
                 yield wrong
         except Unavailable as error:
@@ -138,7 +138,11 @@ def missing_rights(rights: Sequence[Right], allowed: Allowed) -> Sequence[Right]
 
 
 def _rights(
-    needed: Mapping[str, Sequence[Right]], allowed: Allowed, processes: Sequence[str], user: str
+    topics: Topics,
+    needed: Mapping[str, Sequence[Right]],
+    allowed: Allowed,
+    processes: Sequence[str],
+    user: str,
 ) -> Finding:
     check_processes(processes, needed)
     missing = {name: missing_rights(needed[name], allowed) for name in processes or needed}
@@ -148,6 +152,8 @@ def _rights(
     rights = dict.fromkeys(right for name in lacking for right in missing[name])
     shown = _abbreviated([f"{right.operation} {right.resource} {right.name}" for right in rights])
     remedy = f"convoy acl {' '.join((*processes, '--principal', user))} | sh"
+    if all(right.name == topics.submission_updates for right in rights):
+        return Finding("rights", Grade.NOTE, f"submitters get no updates: {user} may not: {shown}", remedy)
     if not processes and not missing[OPERATOR]:
         text = f"{user} may run commands, but not processes, which also need: {shown}"
         return Finding("rights", Grade.NOTE, text, f"If it is to run them: {remedy}")

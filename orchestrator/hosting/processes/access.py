@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import Forbidden, Unavailable
 from codeconvoy.schemas.job.state import MERGE_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
@@ -47,15 +47,16 @@ def access_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str,
     `detector`, a role, or `submitter`."""
     letters, tasks = (topics.dead_letters,), {role: topics.tasks(role) for role in (*SERVICE_ROLES, *roles)}
     mergers = (MERGE_ROLE, *(name for name, role in roles.items() if role.kind is RoleKind.MERGE))
+    replies = (topics.submission_answers, topics.submission_updates)
     return {
-        SUBMITTER: Access(reads=(topics.submission_answers,), writes=(topics.submissions,)),
+        SUBMITTER: Access(reads=replies, writes=(topics.submissions,)),
         "orchestrator": Access(
             consumes={
                 topics.group(SUBMISSIONS): topics.submissions,
                 topics.group(ORCHESTRATOR): topics.jobs,
             },
             reads=letters,
-            writes=(topics.submission_answers, topics.jobs, topics.proposals, *tasks.values(), *letters),
+            writes=(*replies, topics.jobs, topics.proposals, *tasks.values(), *letters),
             creates_all=True,
         ),
         "projector": Access(
@@ -92,9 +93,14 @@ async def prepare_topics(fleet: Fleet, processes: Collection[str]) -> None:
     accesses = access_by_process(fleet.topics, fleet.roles)
     needed = {topic for name in processes for topic in accesses[name].topics}
     standing = standing_topics(fleet)
-    await fleet.prepare(
-        standing if any(accesses[name].creates_all for name in processes) else needed & standing
-    )
+    creates_all = any(accesses[name].creates_all for name in processes)
+    updates = {fleet.topics.submission_updates}
+    await fleet.prepare((standing if creates_all else needed & standing) - updates)
+    if creates_all:
+        try:
+            await fleet.prepare(updates)
+        except Forbidden as error:  # the ACLs of an upgraded fleet may lack this topic
+            logger.warning("submitters get no updates: %s", error)
     if queues := {fleet.topics.tasks(name) for name in processes if name in fleet.roles} - standing:
         try:
             await fleet.prepare(queues)

@@ -18,12 +18,12 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import announce
-from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
+from codeconvoy.orchestrator.service.output_writer import OutputWriter
 from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
@@ -156,11 +156,8 @@ class ComponentMaker:
         count = self._submissions.count if consumer.name in (ORCHESTRATOR, Submissions.name) else None
 
         def make() -> FoldEngine[Any]:
-            queues = Queues(self._fleet.bus, self._fleet.topics, self._fleet.all_roles())
-            create = queues.create_for if consumer.name == ORCHESTRATOR else None
-            return FoldEngine(
-                consumer, context, store, observer=observer, before_write=create, after_write=count
-            )
+            write = OutputWriter(self._fleet).write if consumer.name == ORCHESTRATOR else None
+            return FoldEngine(consumer, context, store, observer=observer, write=write, after_write=count)
 
         return partial(_restarting, name, make, health, self._fleet.redact)
 

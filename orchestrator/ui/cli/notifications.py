@@ -19,12 +19,12 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.titles import reason_of, subject_of
+from codeconvoy.orchestrator.views.person_requests import request_of_pilot, request_of_task
+from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.schemas.job_updates import RequestKind
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.run_program import ProgramTimeout, run_program_async
 
@@ -55,22 +55,11 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
         message = f"{name} {job.status}" + (f": {reason_of(job)}" if job.reason else "")
         yield Notification(job.job_id, "ended", message, tuple(view.next_commands.values()))
         return
-    if job.campaign.pilot is Pilot.WAITING and job.ends_as is None:
-        commands = (f"convoy diff {job.job_id[:SHORT_ID]}", f"convoy approve {job.job_id[:SHORT_ID]}")
-        yield Notification(f"{job.job_id}/pilot", "decision", f"{name}: the pilot is done", commands)
-    for task_id, question in view.questions.items():
-        if job.tasks[task_id].status is TaskStatus.ASKING:  # else the job does not wait for the answer
-            command = f'convoy answer {job.tasks[task_id].task.goal_id[:SHORT_ID]} "…"'
-            key = f"{task_id}/question/{question.number}"
-            yield Notification(key, "question", f"{name} asks: {question.text}", (command,))
-    for task_id in (decision.task_id for decision in view.decisions):
-        commands = (f"convoy approve {task_id[:SHORT_ID]}", f'convoy reject {task_id[:SHORT_ID]} "WHY"')
-        yield Notification(f"{task_id}/vote", "decision", f"{name}: the reviewers disagree", commands)
-    for task_id, state in job.tasks.items():
-        if awaits_resolution(state):
-            message = f"{name}: a conflict on {subject_of(state.task)} waits for you"
-            key = f"{task_id}/conflict/{state.task.round}"
-            yield Notification(key, "conflict", message, ("convoy conflicts list",))
+    waiting = (state for state in job.tasks.values() if state.status in (TaskStatus.ASKING, TaskStatus.HUMAN))
+    for request in filter(None, (request_of_pilot(job), *(request_of_task(job, state) for state in waiting))):
+        event = "decision" if request.kind in (RequestKind.PILOT, RequestKind.VOTE) else request.kind.value
+        subject = f"{name} asks" if request.kind is RequestKind.QUESTION else name
+        yield Notification(request.key, event, f"{subject}: {request.summary}", request.commands)
 
 
 class Notifier:

@@ -60,7 +60,14 @@ def test_a_file_key_comes_apart_again() -> None:
 
 def test_every_topic_has_its_settings() -> None:
     settings = {each.name: each.config for each in Topics("p").settings(("generator", "own-role"))}
-    small = {"p.events", "p.jobs", "p.submissions.answers", "p.tasks.generator", "p.tasks.own-role"}
+    small = {
+        "p.events",
+        "p.jobs",
+        "p.submissions.answers",
+        "p.submissions.updates",
+        "p.tasks.generator",
+        "p.tasks.own-role",
+    }
     large = {"p.proposals", "p.results"}
     assert set(settings) == small | large | {"p.dead-letters", "p.submissions"}
     sizes = {name: int(config["max.message.bytes"]) for name, config in settings.items()}

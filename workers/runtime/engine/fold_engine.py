@@ -51,12 +51,12 @@ class FoldEngine(Generic[S]):
         store: StateStore,
         limits: FoldLimits | None = None,
         observer: Observer[S] | None = None,
-        before_write: Callable[[Sequence[Outgoing]], Awaitable[None]] | None = None,
+        write: Callable[[Producer, Sequence[Outgoing]], Awaitable[None]] | None = None,
         after_write: Callable[[Sequence[Outgoing]], None] | None = None,
     ) -> None:
-        """`before_write` is given the outputs of each batch, and may create their topics. `after_write` is
+        """`write` replaces the plain write of each batch's outputs. `after_write` is
         given them once the batch is stored, without those that were only sent again."""
-        self._before_write = before_write
+        self._write_outputs = write or (lambda producer, outputs: producer.write(outputs))
         self._after_write = after_write
         self._declared, self._context, self._limits = consumer, context, limits or FoldLimits()
         self._metrics, self._now = context.metrics, context.now
@@ -236,9 +236,7 @@ class FoldEngine(Generic[S]):
     async def _write(self, producer: Producer, batches: Mapping[int, Batch[S]]) -> None:
         outputs = [output for batch in batches.values() for output in (*batch.again, *batch.outputs)]
         if outputs:
-            if self._before_write is not None:
-                await self._before_write(outputs)
-            await producer.write(outputs)
+            await self._write_outputs(producer, outputs)
         await self._states.store(batches)
         if self._after_write is not None:
             for batch in batches.values():

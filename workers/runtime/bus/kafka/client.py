@@ -19,7 +19,7 @@ from confluent_kafka import TopicPartition as KafkaPartition
 from confluent_kafka.admin import AdminClient
 from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_exponential
 
-from codeconvoy.schemas.errors import BusError, Unavailable
+from codeconvoy.schemas.errors import BusError, Forbidden, Unavailable
 from codeconvoy.schemas.topics import MAX_LETTER_BYTES, PARTITIONER
 from codeconvoy.workers.runtime.bus.kafka.retriable import UNANSWERED, is_retriable
 from codeconvoy.workers.runtime.bus.protocol import Committed, Record, TopicPartition
@@ -194,10 +194,11 @@ class Complaints:
         service = f"Kafka at {self._servers}"
         if error.code() in DENIED:
             remedy = "Grant the right: `convoy acl` lists what each process needs"
-            return Unavailable(service, f"{subject or 'this user'}: {error.str()}", remedy)
+            return Forbidden(service, f"{subject or 'this user'}: {error.str()}", remedy)
         reason = f"{subject}: {error.str()}".removeprefix(": ")
         if error.code() not in UNANSWERED:
-            return Unavailable(service, reason, "See the broker's log, and `convoy doctor`")
+            kind = Forbidden if error.code() == KafkaError.POLICY_VIOLATION else Unavailable
+            return kind(service, reason, "See the broker's log, and `convoy doctor`")
         remedy = "Check the address, the credentials and that the broker runs"
         return Unavailable(service, self._reason or reason, remedy)
 

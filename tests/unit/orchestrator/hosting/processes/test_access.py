@@ -78,6 +78,7 @@ def test_programs_that_submit_may_do_nothing_else() -> None:
     assert rights == {
         (Operation.WRITE, "fleet.submissions"),
         (Operation.READ, "fleet.submissions.answers"),
+        (Operation.READ, "fleet.submissions.updates"),
     }
 
 

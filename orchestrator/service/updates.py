@@ -1,0 +1,119 @@
+"""Derives the updates for a job's submitter from the job's states before and after a fact.
+
+They are outputs of the orchestrator's fold. So a crash repeats them with the same ids, and a rebuild, which
+folds without outputs, announces nothing.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import msgspec
+
+from codeconvoy.orchestrator.views.goals import NOT_PUBLISHED, GoalView, ResultState, goals_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.person_requests import PersonRequest, request_of_pilot, request_of_task
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_updates import GoalOutcome, GoalsListed, JobEnded, JobUpdate, PersonNeeded
+
+MAX_GOALS_BYTES = 700_000
+"""The size of the goals in one record, which stays below Kafka's default limit with the other fields."""
+MAX_TEXT_CHARS = 30_000
+MAX_LINE_CHARS = 500
+
+
+def updates_between(before: JobState, after: JobState) -> Iterator[JobUpdate]:
+    """Yield the new requests to a person, and then the job's end. A migrated job has no updates."""
+    if before.spec is None or after.spec is None or before.ended:
+        return
+    for request in _new_requests(before, after):
+        yield PersonNeeded(
+            **_common_fields(after, after.spec, request.key),
+            kind=request.kind,
+            goal_id=request.goal_id,
+            text="\n\n".join(filter(None, (request.summary, *request.details)))[:MAX_TEXT_CHARS],
+            replies=request.replies,
+            commands=request.commands,
+        )
+    if after.ended:
+        yield from _updates_of_end(after, after.spec)
+
+
+def _common_fields(job: JobState, spec: JobSpec, subject: str) -> dict[str, Any]:
+    return {
+        "id": ids.derived("update", job.job_id, subject),
+        "job_id": job.job_id,
+        "owner": spec.owner,
+        "labels": spec.labels,
+        "timestamp": job.updated_at,
+    }
+
+
+def _new_requests(before: JobState, after: JobState) -> Iterator[PersonRequest]:
+    if (request := request_of_pilot(after)) and not request_of_pilot(before):
+        yield request
+    for was, now in after.tasks.changed_since(before.tasks).values():
+        if now is not None and (request := request_of_task(after, now)):
+            earlier = request_of_task(after, was) if was else None
+            if earlier is None or earlier.key != request.key:
+                yield request
+
+
+def _updates_of_end(job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
+    view = JobView(job)
+    goals = goals_of(view)
+    *earlier, last = _pages(_outcome(job, goal) for goal in goals)
+    for number, page in enumerate(earlier):
+        yield GoalsListed(**_common_fields(job, spec, f"goals/{number}"), goals=page)
+    yield JobEnded(
+        **_common_fields(job, spec, "ended"),
+        status=job.status,
+        reason=job.reason[:MAX_TEXT_CHARS],
+        workspace=spec.workspace,
+        branch=view.published.branch if view.published else "",
+        commit=view.published.job_commit if view.published else "",
+        pull_request=view.pull_request.url if view.pull_request else "",
+        cost_usd=job_cost(job, job.usd),
+        retry_of=spec.retry.job,
+        goal_count=len(goals),
+        goals=last,
+    )
+
+
+def _outcome(job: JobState, goal: GoalView) -> GoalOutcome:
+    if goal.result is ResultState.READY and not _is_published(job, goal):
+        goal = goal.standing_as(ResultState.STOPPED, NOT_PUBLISHED)
+    return GoalOutcome(
+        id=goal.goal_id,
+        task_id=goal.task_id,
+        name=goal.authors[0].state.name if goal.authors else "",
+        title=goal.title[:MAX_LINE_CHARS],
+        state=goal.result,
+        detail=goal.phrase[:MAX_LINE_CHARS],
+    )
+
+
+def _is_published(job: JobState, goal: GoalView) -> bool:
+    if job.spec is None or job.published is None:
+        return False
+    # Changes are numbered by workspace, and the job may have left the one in which the goal landed first.
+    states = (task.state for task in (*goal.authors, *goal.helpers) if task.state.changed)
+    return all(
+        one.change <= job.published.change for one in states if one.task.workspace == job.spec.workspace
+    )
+
+
+def _pages(goals: Iterable[GoalOutcome]) -> Iterator[tuple[GoalOutcome, ...]]:
+    """Split goals into one or more parts, each of which fits into a record."""
+    page: list[GoalOutcome] = []
+    size = 0
+    for goal in goals:
+        if size >= MAX_GOALS_BYTES:
+            yield tuple(page)
+            page = []
+            size = 0
+        page.append(goal)
+        size += len(msgspec.json.encode(goal))
+    yield tuple(page)

@@ -1,0 +1,87 @@
+"""What a submitter learns about its job: JSON on `submissions.updates`, under the submission's key."""
+
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.commands import TaskCommand
+from codeconvoy.schemas.job_facts import JobStatus
+
+
+class _Update(msgspec.Struct, frozen=True, kw_only=True, tag_field="event"):
+    """The fields of every update."""
+
+    id: str
+    """Identifies the update. A record that is delivered again has the same id."""
+    job_id: str
+    owner: str
+    labels: dict[str, str]
+    timestamp: int
+    """Milliseconds since the epoch."""
+
+
+class RequestKind(StrEnum):
+    """What a job needs a person for."""
+
+    QUESTION = "question"
+    VOTE = "vote"
+    CONFLICT = "conflict"
+    PILOT = "pilot"
+
+
+class PersonNeeded(_Update, frozen=True, kw_only=True, tag="needs_person"):
+    """A job needs an answer or a decision."""
+
+    kind: RequestKind
+    goal_id: str
+    """Empty for a pilot, which belongs to the whole job."""
+    text: str
+    """The question, or what is to be decided."""
+    replies: tuple[TaskCommand, ...]
+    """The possible answers, as records for `submissions`. Choose one, and fill in `by` and any `text`."""
+    commands: tuple[str, ...]
+    """The commands for a person at a terminal."""
+
+
+class GoalOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """A goal of a job that has ended."""
+
+    id: str
+    """Stays the same in retries and follow-ups; empty if the job ended before the goal had a task."""
+    task_id: str
+    """The task to name in a command."""
+    name: str
+    """The task's `id` in the submission."""
+    title: str
+    state: str
+    """`ready` if it is on the branch, `done` if it needed no change, or else `stopped` or `dropped`."""
+    detail: str
+
+
+class GoalsListed(_Update, frozen=True, kw_only=True, tag="goals"):
+    """Goals for which the record of a large job's end has no room. They are written before that record."""
+
+    goals: tuple[GoalOutcome, ...]
+
+
+class JobEnded(_Update, frozen=True, kw_only=True, tag="ended"):
+    """A job has ended. This is its last update."""
+
+    status: JobStatus
+    reason: str
+    workspace: str
+    branch: str
+    """Empty if nothing was published."""
+    commit: str
+    pull_request: str
+    """The URL of the pull request; empty if there is none."""
+    cost_usd: float
+    """The cost that was known at the end. A model call that was still running may change it."""
+    retry_of: str
+    """The id of the job that this one retries; empty if there is none."""
+    goal_count: int
+    """If this exceeds the length of `goals`, the others are in updates with the event `goals`."""
+    goals: tuple[GoalOutcome, ...]
+
+
+JobUpdate = PersonNeeded | GoalsListed | JobEnded

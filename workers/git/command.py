@@ -177,10 +177,17 @@ def _has_ssh_command(repository: Path | None, directory: Path | None, deadline: 
     return bool(git(repository, arguments, deadline=deadline, directory=directory).strip())
 
 
+def init_bare(path: Path) -> None:
+    """Create a bare repository in the formats that libgit2 reads, whatever the user's defaults are."""
+    # Variables, since git before 2.45 refuses the option --ref-format.
+    formats = {"GIT_DEFAULT_HASH": "sha1", "GIT_DEFAULT_REF_FORMAT": "files"}
+    git(None, ["init", "--quiet", "--bare", "--template=", "--", str(path)], further=formats)
+
+
 @contextmanager
 def scratch_repository() -> Iterator[Path]:
     with TemporaryDirectory(prefix="convoy-git-") as name:
-        git(None, ["init", "--quiet", "--bare", "--template=", "--", name])
+        init_bare(Path(name))
         yield Path(name)
 
 

@@ -22,7 +22,14 @@ import pygit2
 from pygit2.enums import RepositoryOpenFlag
 
 from codeconvoy.schemas.errors import AccessDenied, BadInput, Unavailable
-from codeconvoy.workers.git.command import DEADLINE_SECONDS, GitFailed, default_branch, git, remote_refs
+from codeconvoy.workers.git.command import (
+    DEADLINE_SECONDS,
+    GitFailed,
+    default_branch,
+    git,
+    init_bare,
+    remote_refs,
+)
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 MAX_CHARS = 4_096
@@ -360,7 +367,7 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
         raise BadInput("repository", "it has no commits", "Push a first commit to it")
     with _locked(mirror.with_suffix(".lock")):
         if not (mirror / "HEAD").exists():
-            git(None, ["init", "--quiet", "--bare", "--template=", "--", str(mirror)])
+            init_bare(mirror)
         os.utime(mirror)  # unused mirrors are removed
         _fetch(mirror, url, refs)
         repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)

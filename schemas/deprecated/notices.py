@@ -6,7 +6,7 @@ NOTICES: Mapping[str, str] = {
     "together": "Leave it out: the roles of a stage work side by side, each on the newest files",
     "unsandboxed": "It is ignored: only the worker's setting CONVOY_UNSANDBOXED turns the sandbox off",
     "on_move: repair": "Write `on_move: tell`",
-    "options.login": "Set CLAUDE_CODE_OAUTH_TOKEN or CODEX_ACCESS_TOKEN, or use an API key",
+    "options.login": "Set CLAUDE_CODE_OAUTH_TOKEN, or use an API key",
     "convoy audit JOB": "Leave out the job: an audit always reads and counts everything",
     "convoy why --branch": "Use --at with the number in the commit's trailer Convoy-Change",
     "convoy merge --path -NAME": "Write --path=%P in the merge driver's command",

@@ -4,6 +4,7 @@ Mistakes in a role are reported here, before its first task: an unknown provider
 a missing key.
 """
 
+import os
 import re
 import shlex
 import shutil
@@ -25,7 +26,7 @@ from codeconvoy.workers.agents.model.repo_map import repo_map
 from codeconvoy.workers.agents.validators import Validator
 from codeconvoy.workers.coding.programs.program import OWN_OPTIONS, AgentProgram, model_of, program_of
 from codeconvoy.workers.coding.programs.program_check import check_program
-from codeconvoy.workers.coding.programs.subscriptions import subscription_of
+from codeconvoy.workers.coding.programs.subscriptions import remedy_without_key, subscription_of
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, server_of
@@ -136,9 +137,8 @@ def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
         login = program_of(role).preset.login
         if login is None or "key" in role.options:
             raise
-        raise BadInput(
-            error.field, error.reason, f"{error.remedy}. With a subscription, {login.remedy}"
-        ) from error
+        remedy = remedy_without_key(role, login, error.remedy, os.environ)
+        raise BadInput(error.field, error.reason, remedy) from error
 
 
 def check_declared(role: Role, credentials: Credentials) -> None:

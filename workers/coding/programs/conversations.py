@@ -108,11 +108,11 @@ def _for_codex(entries: Sequence[Entry], session_id: str, worktree: Path, direct
                     key: first[key] for key in ("cli_version", "timestamp", "history_mode") if key in first
                 }
             case {"type": "response_item", "payload": dict(item)} if _is_codex_message(item):
-                payloads.append(("response_item", item))
+                payloads.append(("response_item", _without_id(item)))
             case {"type": "event_msg", "payload": dict(event)} if _has_type(event, *_CODEX_EVENTS):
                 payloads.append(("event_msg", event | {"thread_id": session_id}))
             case {"type": "compacted", "payload": {"message": summary, "replacement_history": list(items)}}:
-                history = list(filter(_is_codex_message, items))
+                history = [_without_id(item) for item in items if _is_codex_message(item)]
                 payloads.append(("compacted", {"message": summary, "replacement_history": history}))
     try:
         began = datetime.fromisoformat(str(meta["timestamp"]))
@@ -131,6 +131,11 @@ def _for_codex(entries: Sequence[Entry], session_id: str, worktree: Path, direct
 def _is_codex_message(item: object) -> bool:
     """Codex writes its instructions and its list of tools again, for the user's own settings."""
     return isinstance(item, dict) and item.get("role") != "developer" and not _has_type(item, "reasoning")
+
+
+def _without_id(item: Entry) -> Entry:
+    """OpenAI refuses an item whose id belongs to reasoning that the request lacks."""
+    return {key: value for key, value in item.items() if key != "id"}
 
 
 def _has_type(item: object, *types: str) -> bool:

@@ -37,6 +37,8 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The URLs that the program calls with that token."""
     remedy: str
     """How a user without a key sets up a subscription."""
+    is_deprecated: bool = False
+    """Every plan has a token, so nobody needs the option `login`."""
 
     def directory_in(self, environment: Mapping[str, str]) -> Path:
         """Return the program's directory for the user who has these environment variables."""

@@ -3,6 +3,7 @@
 The worker never adds a subscription's token to a request: vendors allow only their own programs to.
 """
 
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -75,8 +76,20 @@ def check_subscription(role: Role, *, is_own_machine: bool) -> None:
 
 
 def warn_of_login(role: Role) -> None:
-    if role.provider == CODING_AGENT and "login" in role.options:
+    login = _login(role)
+    if login and login.is_deprecated and "login" in role.options:
         warn_deprecated("options.login")
+
+
+def remedy_without_key(role: Role, login: Login, key_remedy: str, environment: Mapping[str, str]) -> str:
+    """Return the ways in for a role that has no key. An existing login comes first."""
+    directory = login.directory_in(environment)
+    if login.is_deprecated or not all(os.path.isfile(directory / name) for name in login.files):
+        return f"{key_remedy}. With a subscription, {login.remedy}"
+    return (
+        f'To use your subscription, set options.login = "{directory}" under [roles.{role.name}] '
+        f"in the roles file (CONVOY_ROLES). With an API key: {key_remedy}"
+    )
 
 
 def _login(role: Role) -> Login | None:

@@ -20,6 +20,7 @@ MAX_SINGLE_PROGRAMS = 200
 _CONDA_ENVIRONMENTS = ("", "envs/*/", "versions/*/", "versions/*/envs/*/")
 _MAX_LINKS = 40
 _PROGRAM_FOLDERS = ("bin", "sbin", "shims", "condabin")
+_PACKAGE_MARKERS = ("pyvenv.cfg", "codex-package.json")
 _LIBRARIES = ("lib", "lib64", "libexec", "include")
 _FOLDERS_BY_MARKER = dict(gather(lambda ecosystem: ecosystem.installations.items()))
 _HIDDEN = (
@@ -144,9 +145,10 @@ def _base_interpreters(prefix: Path) -> Iterator[Path]:
 
 
 def _is_package(folder: Path) -> bool:
-    """Return whether a directory holds only installed packages: node_modules, or a virtual environment."""
-    is_environment = os.path.exists(folder / "pyvenv.cfg") and not os.path.exists(folder / ".git")
-    return (folder.name == "node_modules" or is_environment) and not holds_home(folder)
+    """Return whether a directory holds only installed packages, as node_modules does."""
+    has_marker = any(os.path.exists(folder / marker) for marker in _PACKAGE_MARKERS)
+    is_installation = has_marker and not os.path.exists(folder / ".git")
+    return (folder.name == "node_modules" or is_installation) and not holds_home(folder)
 
 
 def _is_program(path: Path) -> bool:

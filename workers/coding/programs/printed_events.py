@@ -50,6 +50,8 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """The cost of the session so far, in dollars. It also applies to the lines of a stored session."""
     tokens: str = ""
     """The session's tokens so far, as a list: input, the cached part of the input, and output."""
+    model: str = ""
+    """The model of the following calls, in a line of a stored session."""
     text: str = ""
     """A message of the agent, for the transcript. Default: `summary`."""
     output: str = ""
@@ -69,6 +71,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     denied: tuple[str, ...] = ()
     cost_usd: float = 0.0
     tokens: tuple[int, int, int] = (0, 0, 0)
+    model: str = ""
     events: int = 0
     is_piece: bool = False
     """The last event was a piece of the summary, and more may follow."""
@@ -128,13 +131,18 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
         return before
 
 
-def stored_cost(session: bytes, paths: EventPaths | None) -> Progress:
-    if paths is not None and paths.tokens:
-        counting = EventPaths(cost=paths.cost, tokens=paths.tokens)
-        for line in reversed(session.splitlines()):
-            if any((line_progress := progress_after(Progress(), line, counting)).tokens):
-                return line_progress
-    return Progress()
+def stored_reports(session: bytes, paths: EventPaths | None) -> list[Progress]:
+    """Return the running totals of cost that a session file holds, the oldest first."""
+    if paths is None or not paths.tokens:
+        return []
+    counting = EventPaths(cost=paths.cost, tokens=paths.tokens, model=paths.model)
+    reports = []
+    progress = Progress()
+    for line in session.splitlines():
+        progress = progress_after(Progress(model=progress.model), line, counting)
+        if any(progress.tokens):
+            reports.append(progress)
+    return reports
 
 
 def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> Progress:
@@ -152,6 +160,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         denied=before.denied + tuple(map(_text, fields.get("denied") or ())),
         cost_usd=_dollars(fields.get("cost")) or before.cost_usd,
         tokens=_tokens(fields.get("tokens")) or before.tokens,
+        model=_text(fields.get("model"))[:MAX_STEP_CHARS] or before.model,
         limit_ends=ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends,
         events=before.events + 1,
         is_piece=bool(piece),

@@ -20,7 +20,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.coding.programs.instructions import install_instructions
 from codeconvoy.workers.coding.programs.presets import Preset, PresetValues, start_of
-from codeconvoy.workers.coding.programs.printed_events import Progress, stored_cost
+from codeconvoy.workers.coding.programs.printed_events import Progress, stored_reports
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from codeconvoy.workers.coding.turns.inbox import Inbox
@@ -191,12 +191,12 @@ class AgentRun:
         self.session_id = session.session_id
         if not self.url:
             self._reported.resume(
-                session.session_id, stored_cost(session.content, self.program.preset.events)
+                session.session_id, stored_reports(session.content, self.program.preset.events)
             )
 
     def read_session(self, known: Mapping[str, bytes]) -> AgentSession | None:
         """Return the conversation with the agent's `known` files; None if there is none to store."""
-        path, content = self._session_file()
+        path, content = self._session_file(self.session_id)
         if content is None or len(content) + sum(map(len, known.values())) > MAX_SESSION_BYTES:
             return None
         if any(map(self.checkout.secrets.holds_secret, (content, *known.values()))):
@@ -207,12 +207,12 @@ class AgentRun:
         files = tuple(Carried(path=name, content=text) for name, text in known.items())
         return AgentSession(session_id=self.session_id, path=path, content=content, known=files)
 
-    def _session_file(self, limit: int = MAX_SESSION_BYTES + 1) -> tuple[str, bytes | None]:
+    def _session_file(self, session_id: str, limit: int = MAX_SESSION_BYTES + 1) -> tuple[str, bytes | None]:
         """Return the conversation's path in the agent's home, and its content as `Directory.read` does."""
         pattern = self.program.preset.session
-        if not self.session_id or not pattern:
+        if not session_id or not pattern:
             return "", None
-        session_files = sorted(self.sandbox.home.glob(pattern.replace("{session}", self.session_id)))
+        session_files = sorted(self.sandbox.home.glob(pattern.replace("{session}", session_id)))
         path = str(session_files[-1].relative_to(self.sandbox.home)) if session_files else ""
         with Directory(self.sandbox.home) as home:
             return path, home.read(path, limit) if path else None
@@ -237,10 +237,11 @@ class AgentRun:
 
     async def _book(self, report: Progress, seconds: float) -> None:
         session = report.session or self.session_id
-        if not (report.cost_usd or any(report.tokens)):  # it was stopped before its last event
-            stored = self._session_file()[1] or b""
-            report = await asyncio.to_thread(stored_cost, stored, self.program.preset.events)
-        await self.calls.book(*self._reported.add(self.program.model, session, report, seconds))
+        stored: list[Progress] = []
+        if not report.cost_usd:  # it reports only tokens, or was stopped before its last event
+            content = self._session_file(session)[1] or b""
+            stored = await asyncio.to_thread(stored_reports, content, self.program.preset.events)
+        await self.calls.book(*self._reported.add(self.program.model, session, report, seconds, stored))
 
     async def _run_turn(self, description: str, message: str, news: Update | None) -> Ended:
         """Run the program until it ends by itself. If a message interrupts it, resume it with that."""
@@ -338,7 +339,8 @@ class AgentRun:
 
         def check() -> str:
             if self.program.subscription:  # its requests don't pass the proxy
-                requests.append(session_entries(self._session_file(-SESSION_TAIL_BYTES)[1] or b""))
+                _, tail = self._session_file(self.session_id, -SESSION_TAIL_BYTES)
+                requests.append(session_entries(tail or b""))
             uses = next(filter(None, map(tool_uses_in, reversed(requests))), None)
             return self._loops.check(uses, self.program.preset.title) if uses else ""
 

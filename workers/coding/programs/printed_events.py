@@ -42,6 +42,12 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """A piece of the latest message, if the program streams it. Consecutive pieces are joined."""
     ended: str = ""
     """Whether the program has finished its turn."""
+    woken: str = ""
+    """Whether the program begins to work, which it may do again after it has finished."""
+    background: str = ""
+    """The list of all tasks that run in the background. An empty list counts."""
+    subagents: str = ""
+    """In the same event, the tasks that are agents."""
     failure: str = ""
     """The reason why the turn has failed."""
     denied: str = ""
@@ -67,6 +73,10 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     step: str = ""
     summary: str = ""
     has_ended: bool = False
+    is_asleep: bool = False
+    """The program has finished, and the end of a task in the background could wake it."""
+    background: tuple[str, ...] = ()
+    has_subagents: bool = False
     failure: str = ""
     denied: tuple[str, ...] = ()
     cost_usd: float = 0.0
@@ -150,12 +160,17 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     piece = _encodable(str(fields.get("piece") or ""))
     whole = (before.summary if before.is_piece else "") + piece if piece else _text(fields.get("summary"))
     session = _text(fields.get("session"))
+    tasks = fields.get("background")
+    may_sleep = bool(paths.woken) and not fields["woken"]
     return Progress(
         session=session if _SESSION_ID.fullmatch(session) else before.session,
         step=_text(fields.get("step"))[:MAX_STEP_CHARS] or before.step,
         summary=_limited(whole) or before.summary,
         answer=_limited(whole) if ANSWER_MARK.search(whole) else before.answer,
         has_ended=before.has_ended or bool(fields.get("ended")),
+        is_asleep=may_sleep and (before.is_asleep or bool(fields.get("ended"))),
+        background=tuple(map(_text, tasks)) if isinstance(tasks, list) else before.background,
+        has_subagents=bool(fields.get("subagents")) if isinstance(tasks, list) else before.has_subagents,
         failure=_text(fields.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
         denied=before.denied + tuple(map(_text, fields.get("denied") or ())),
         cost_usd=_dollars(fields.get("cost")) or before.cost_usd,

@@ -2,13 +2,18 @@
 
 Meanwhile its checkout follows the workspace, and the agent is notified if files that it has read change. An
 idle agent (no events, requests or CPU time) is nudged once. If it has already reported its end, its work
-counts as done: some programs keep waiting for servers that they have started.
+counts as done.
+
+Claude Code does not exit while a command runs in the background. Only the agent knows whether that is a
+forgotten server or a build that it waits for, so it gets one notice before the program is stopped.
 """
 
 import asyncio
 import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+
+import msgspec
 
 from codeconvoy.workers.backoff import until_tick
 from codeconvoy.workers.coding.programs.presets import Preset, encode_message
@@ -27,6 +32,8 @@ PAUSE_FACTOR = 10
 leave no CPU for work."""
 ENDED_SECONDS = 120.0
 """How long a program may be silent after it has reported its end: its subagents may still work."""
+BACKGROUND_SECONDS = 5.0
+"""How long commands in the background may keep a finished agent's program running."""
 IDLE_SHARE = 0.05
 """The share of a processor below which a program counts as idle. Waiting uses some, too."""
 MAX_INTERRUPTS = 3
@@ -74,6 +81,8 @@ class AgentTurn:
     """Returns a notice if the agent repeats itself. Raises an error if it has to stop."""
     is_awaited: Callable[[], Awaitable[bool]] | None = None
     """Whether a user waits for the next look, as `convoy diff` does."""
+    _may_warn: bool = True
+    """The agent can still get the notice about its commands in the background."""
 
     async def run(self, stdin: bytes) -> Ended:
         await self.session.write(stdin)
@@ -100,12 +109,31 @@ class AgentTurn:
             before, self.progress = self.progress, progress_after(self.progress, line, self.preset.events)
             for kind, text in self.progress.printed if self.progress is not before else ():
                 self.record(kind, text)
-            if self.progress.has_ended:
-                self.session.close_stdin()
+            has_finished = self.progress.has_ended
+            if self.preset.events and self.preset.events.woken:
+                has_finished = self.progress.is_asleep and not before.is_asleep
+            if has_finished and not self.progress.background:
+                self._close_stdin()
+
+    def _close_stdin(self) -> None:
+        self._may_warn = False
+        self.session.close_stdin()
+
+    async def _end_background(self) -> None:
+        """Take the next step to end the program of a finished agent."""
+        if not self.progress.background:
+            self._close_stdin()
+        elif self._may_warn and not self.progress.failure:
+            self._may_warn = False
+            self.progress = msgspec.structs.replace(self.progress, is_asleep=False)
+            await self._send(messages.background_message(self.progress.background))
+        else:
+            self.session.interrupt(signal.SIGTERM)  # unlike a kill, this lets it store its session
 
     async def _watch(self) -> None:
         clock = asyncio.get_running_loop().time
         events, cpu, since, took = 0, 0.0, clock(), 0.0
+        was_finished = False
         while True:
             await self._rest(min(PAUSE_FACTOR * took, MAX_LOOK_SECONDS))
             looked_at = clock()
@@ -124,7 +152,11 @@ class AgentTurn:
             idle_limit = min(self.stuck_seconds, ENDED_SECONDS) if has_ended else self.stuck_seconds
             computed = self.session.cpu_seconds() - cpu
             works = self.progress.events != events or computed > IDLE_SHARE * idle_limit
-            if works or self.is_waiting():
+            # A server may use the processor for ever, and a sleeping program prints heartbeats.
+            is_finished = self.progress.is_asleep and not self.progress.has_subagents
+            has_just_finished = is_finished and not was_finished
+            was_finished = is_finished
+            if (works and not is_finished) or has_just_finished or self.is_waiting():
                 events, cpu, since = self.progress.events, cpu + computed, clock()
             elif clock() - since > idle_limit:
                 if has_ended or self.was_nudged or not await self._send(messages.NUDGE):
@@ -132,6 +164,8 @@ class AgentTurn:
                     await self.session.kill()
                     return
                 since, self.was_nudged = clock(), True
+            elif is_finished and clock() - since > BACKGROUND_SECONDS:
+                await self._end_background()
 
     async def _rest(self, seconds: float) -> None:
         """Pause between two looks, for at least these seconds unless a user waits."""

@@ -168,6 +168,15 @@ def loop_message(repeated: str) -> str:
     )
 
 
+def background_message(commands: Sequence[str]) -> str:
+    named = listed([" ".join(command.split())[:100] for command in commands])
+    return (
+        f"These commands still run in the background: {named}. They will be stopped after your next final "
+        "message, and you will get no notification. If you need the result of one, wait for it now with a "
+        "command in the foreground, and finish the task. Otherwise repeat your final message unchanged."
+    )
+
+
 def denied_message(denied: Sequence[str]) -> str:
     return f"The settings do not allow you to use {listed(denied)}. Do the task in another way."
 

@@ -1,6 +1,8 @@
 """An agent that is silent: either its work is done, or it is stuck."""
 
 import asyncio
+import json
+import time
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -93,3 +95,67 @@ def test_a_user_who_waits_for_the_edits_ends_the_pause_after_a_slow_look(
 
     asyncio.run(run())
     assert len(looks) >= 2
+
+
+RESULT = {"type": "result", "subtype": "success", "result": "Done."}
+
+
+def in_background(*kinds):
+    tasks = [{"task_type": kind, "description": "npm run dev"} for kind in kinds]
+    return {"type": "system", "subtype": "background_tasks_changed", "tasks": tasks}
+
+
+class WithServer(Silent):
+    """Claude Code with a busy server. It prints one event at each look, and heartbeats if it has none."""
+
+    def __init__(self, script):
+        super().__init__(b"")
+        self.script = list(script)
+        self.printed = asyncio.Queue()
+
+    async def look(self, progress):
+        self.printed.put_nowait(self.script.pop(0) if self.script else {"type": "keep_alive"})
+        return ""
+
+    async def lines(self):
+        while event := await self.printed.get():
+            yield json.dumps(event).encode()
+
+    async def write(self, data):
+        if self.written:
+            assert not self.script, "it still works"
+            self.script = [{"subtype": "init"}, *[{"type": "keep_alive"}] * 9, RESULT | {"result": "Again."}]
+        self.written.append(data)
+
+    def close_stdin(self):
+        pytest.fail("the notice could not be sent any more")
+
+    def cpu_seconds(self):
+        return 1e9 * time.monotonic()
+
+    def interrupt(self, number):
+        self.printed.put_nowait(None)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        [in_background("local_bash"), RESULT],
+        [
+            in_background("local_bash", "local_agent"),
+            RESULT,
+            *[{"type": "keep_alive"}] * 9,
+            in_background("local_bash"),
+        ],
+    ],
+)
+def test_a_finished_agent_gets_one_notice_and_then_its_server_is_stopped(script, monkeypatch):
+    monkeypatch.setattr(turn, "LOOK_SECONDS", 0)
+    monkeypatch.setattr(turn, "BACKGROUND_SECONDS", 0)
+    session = WithServer(script)
+    running = turn.AgentTurn(presets()["claude-code"], session, session.look, lambda: False, 300)
+    ended = asyncio.run(asyncio.wait_for(running.run(b"do it"), WAIT_SECONDS))
+    _, notice = session.written
+    assert b"npm run dev" in notice
+    assert ended.progress.summary == "Again."
+    assert not running.is_stuck

@@ -13,7 +13,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError, CheckStillFails
 from codeconvoy.schemas.events import Usage
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.proposals import AgentSession, Carried
 from codeconvoy.schemas.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.schemas.tasks import Task
@@ -141,6 +141,7 @@ class AgentRun:
         """
         message, preset = message or description, self.program.preset
         failed_turns = 0
+        denied: dict[str, None] = {}
         while failed_turns < MAX_TURNS:
             ended = await self._run_turn(description, message, news)
             if failure := failure_of(preset, ended):
@@ -150,12 +151,15 @@ class AgentRun:
             if not isinstance(verdict, Objection):
                 return verdict
             objection, message = verdict, verdict.message
+            denied |= dict.fromkeys(ended.progress.denied)
             failed_turns += objection.is_fault
             self._fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             self._activity = msgspec.structs.replace(self._activity, fault=self._fault)
             await self.activities.write(self.task.task_id, self._activity)
         hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""
         reason = f"{preset.title}: {objection.reason}{hint}"
+        if denied and not (ended.progress.denied or objection.check_cause or objection.is_final):
+            reason += f". It was not allowed to use {messages.listed(list(denied))[:MAX_QUOTE_CHARS]}"
         if objection.check_cause and not objection.is_final:
             raise CheckStillFails(reason, objection.check_cause, objection.failed_tests)
         raise AgentError(reason, retryable=not objection.is_final)
@@ -390,7 +394,7 @@ class AgentRun:
 
 def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
     progress, title = ended.progress, preset.title
-    reason = (progress.failure or ended.errors.strip()[-MAX_QUOTE_CHARS:] or progress.step).strip()
+    reason = (progress.failure or _both_ends(ended.errors.strip()) or progress.step).strip()
     if progress.failure:
         return AgentError(f"{title}: {progress.failure[:MAX_QUOTE_CHARS]}", retryable=True)
     if ended.timed_out:
@@ -401,3 +405,10 @@ def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
             f"{title} ended with exit status {ended.exit_code}: {reason or 'no reason'}", retryable=True
         )
     return None
+
+
+def _both_ends(errors: str) -> str:
+    """Shorten a program's stderr. Claude Code and Codex put the cause first, and a traceback has it last."""
+    if len(errors) <= 2 * MAX_QUOTE_CHARS:
+        return errors
+    return f"{errors[:MAX_QUOTE_CHARS]} …\n{last_lines(errors, MAX_QUOTE_CHARS)}"

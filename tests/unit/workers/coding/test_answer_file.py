@@ -63,6 +63,7 @@ def test_the_agent_gets_the_error_and_corrects_its_answer():
         ("echo yes > $f", "malformed"),
         ("head -c 1000001 /dev/zero > $f", "larger than"),
         ("echo 1 > $f; exit 3", "exit status 3"),
+        ("(echo cause; seq 999; echo advice) >&2; exit 1", "(?s)exit status 1: cause.*….*advice"),
     ],
 )
 def test_nothing_else_is_an_answer(script, reason):

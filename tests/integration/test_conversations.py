@@ -62,6 +62,8 @@ def test_the_users_program_resumes_it(name, tmp_path):
 
         assert "42walruses" in str(server.asked[-1].messages) and "Go on" in str(server.asked[-1].messages)
         assert not ran.exists()
+        sent_ids = [item["id"] for item in server.asked[-1].body.get("input", ()) if "id" in item]
+        assert not [name for name in sent_ids if name.encode() in session.content]
         assert not [
             word for word in (b"permissionMode", b"danger-full-access") if word in conversation.content
         ]

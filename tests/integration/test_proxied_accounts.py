@@ -329,14 +329,12 @@ def needing(tokens):
 
 @pytest.mark.parametrize("stream", [True, False])
 @pytest.mark.parametrize("api", ["responses", "chat"])
-@pytest.mark.parametrize(("usd", "requests"), [(20, 1), (5, 2)])
-def test_an_agent_without_a_limit_never_sees_a_reply_that_the_budget_has_cut(
-    place, api, stream, usd, requests
-):
+@pytest.mark.parametrize("usd", [20, 5])
+def test_an_agent_without_a_limit_never_sees_a_reply_that_the_budget_has_cut(place, api, stream, usd):
     place.budget, place.server.model = Budget(usd=usd), needing(40_000)
     response, calls = without_limit(place, api, times=2, stream=stream)
     assert "half" not in response.text and response.status_code == 200
-    assert (len(place.server.asked), calls.cut_by, calls.failure) == (requests, "", None)
+    assert (len(place.server.asked), calls.cut_by, calls.failure) == (2, "", None)
 
 
 def test_a_reply_that_the_whole_budget_cannot_pay_for_ends_the_agent_by_the_budget(place):
@@ -361,10 +359,24 @@ def test_a_reply_that_the_server_itself_cuts_off_reaches_the_agent(place):
 
 
 def test_an_added_limit_is_lowered_until_the_server_takes_it(place):
-    too_high = status(400, message="max_output_tokens is too large: at most 16384", param="max_output_tokens")
-    place.server.model = lambda asked: too_high if limit_of(asked) > 16_384 else "done"
+    too_high = status(400, message="max_output_tokens is too large: at most 8192", param="max_output_tokens")
+    place.server.model = lambda asked: too_high if limit_of(asked) > 8_192 else "done"
     response, _ = without_limit(place, "responses")
-    assert response.status_code == 200 and limit_of(place.server.asked[-1]) == 16_000
+    assert response.status_code == 200 and limit_of(place.server.asked[-1]) == 8_000
+
+
+@pytest.mark.parametrize(
+    ("rate", "limits"), [(100_000, [16_000]), (10_000, [16_000, 8_000]), (100, [16_000, 8_000, 4_000])]
+)
+def test_an_added_limit_fits_into_the_tokens_per_minute(place, rate, limits):
+    words = f"Request too large for m on tokens per min (TPM): Limit {rate}"
+    too_large = status(429, message=words, code="rate_limit_exceeded")
+    place.budget = Budget(usd=20)
+    place.server.model = lambda asked: too_large if limit_of(asked) > rate else "done"
+    response, calls = without_limit(place, "responses")
+    assert list(map(limit_of, place.server.asked)) == limits
+    assert response.is_success == (limits[-1] <= rate)
+    assert (f"{words} (codeconvoy had set the output limit" in calls.cut_by) == response.is_error
 
 
 def test_another_worker_knows_the_size_of_a_conversation(place):

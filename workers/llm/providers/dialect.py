@@ -75,6 +75,7 @@ _OF_VALUE = re.compile(
 )
 """A limit that is too high is not a limit that is not known."""
 _OUTPUT_LIMIT = re.compile(r"max_?(output_?|completion_?)?tokens|in the (completion|output)\b", re.IGNORECASE)
+_OVER_WHOLE_RATE = re.compile(r"request too large\b.*\btokens per min", re.IGNORECASE)
 _ALTERNATIVES = re.compile(
     r"\b(use|try|expected|allowed|permitted|valid|known|supported)\b[^.]*(\binstead\b|\bone of\b|:)",
     re.IGNORECASE,
@@ -103,6 +104,11 @@ def is_limit_too_high(error: object) -> bool:
     """Return whether a server knows the output limit, and takes only a lower one."""
     text = explained(error)
     return bool(_OUTPUT_LIMIT.search(text)) and bool(_OF_VALUE.search(text))
+
+
+def exceeds_whole_rate(error: object) -> bool:
+    """Return whether one request has more tokens than a rate limit admits, so that no wait can help."""
+    return bool(_OVER_WHOLE_RATE.search(explained(error)))
 
 
 def explained(error: object) -> str:

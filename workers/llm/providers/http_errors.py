@@ -18,7 +18,7 @@ import httpx2
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.provider import FINAL, CallFailed, Failure
-from codeconvoy.workers.llm.providers.dialect import explained
+from codeconvoy.workers.llm.providers.dialect import exceeds_whole_rate, explained
 from codeconvoy.workers.llm.providers.usage_limits import LONGEST_USAGE_LIMIT, usage_limit_seconds
 
 DRAIN_SECONDS = 0.1
@@ -130,6 +130,8 @@ def status_failure(
     failure = _BY_STATUS.get(status, Failure.SERVER if status >= 500 else Failure.REJECTED)
     if _is_quota(body):
         failure = Failure.QUOTA
+    elif exceeds_whole_rate(body):
+        failure = Failure.REJECTED
     details = str(body)
     if status == 400 and "API_KEY_INVALID" in details:  # Gemini's 401
         failure = Failure.KEY
@@ -214,6 +216,8 @@ def body_failure(provider: str, body: object, key: str) -> CallFailed:
         failure = _BY_STATUS.get(int(code), Failure.SERVER if int(code) >= 500 else Failure.REJECTED)
     if _is_quota(body):
         failure = Failure.QUOTA
+    elif exceeds_whole_rate(body):
+        failure = Failure.REJECTED
     cause = _describe(failure, code or "no code", message, key)
     failed = CallFailed(failure, cause, server=provider, retry_after=_pause_in(message), body=body)
     return _with_usage_limit(failed, {}, message.replace(key, "[key]") if key else message)

@@ -21,7 +21,7 @@ from codeconvoy.workers.llm.clouds.cloud import Platform
 from codeconvoy.workers.llm.clouds.routes import from_cloud
 from codeconvoy.workers.llm.provider import Call, CallFailed, Forwarded, Origin, Reply, server_of
 from codeconvoy.workers.llm.providers.context_window import context_window
-from codeconvoy.workers.llm.providers.dialect import is_limit_too_high
+from codeconvoy.workers.llm.providers.dialect import exceeds_whole_rate, is_limit_too_high
 from codeconvoy.workers.llm.providers.usage_limits import reported_limit_seconds
 from codeconvoy.workers.llm.proxy.call_retries import WAIT_SECONDS, Report, Waits
 from codeconvoy.workers.llm.proxy.conversation import (
@@ -48,7 +48,9 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 MAX_OUTPUT_TOKENS = 128_000
-"""Output limit for a request that names none, under a budget: the most that OpenAI's models write."""
+"""The highest limit for a request that names none, under a budget: the most that OpenAI's models write."""
+FIRST_OUTPUT_TOKENS = 16_000
+"""The same limit while replies are short. OpenAI counts all of it against the tokens per minute."""
 UNKNOWN_WINDOW = 1_000_000
 """The context window, in tokens, that is assumed for an unknown model."""
 USUAL_OUTPUT_TOKENS = 8_192
@@ -90,11 +92,11 @@ class AgentCalls:
         self._waits = Waits(server_of(models.role), wait_seconds)
         self._last_output = 0
         self._ceilings: dict[str, int] = {}
-        """The output limits for the models whose server has refused `MAX_OUTPUT_TOKENS`."""
+        """The output limits for the models whose server has refused a higher one."""
         self._server_cuts = False
         """The latest reply was cut off below our limit, so more room would not help."""
         self.cut_by = ""
-        """Names the limit of ours that has cut the latest reply off; empty if none has."""
+        """Names the limit of ours with which the latest call was cut off or refused; otherwise empty."""
         self._conversation, self._identities = Conversation(), Identities()
         self._delivered: Counter[str] = Counter()
         """Replies that the agent has got, by request: if it asks the same again it wants another one."""
@@ -217,15 +219,23 @@ class AgentCalls:
         """Make calls until the output limit that the budget adds is neither too high nor too low."""
         model = asked.model or self._models.role.model
         while True:
+            await self._settled()
+            is_ours = not (asked.limits or self._roles_limit) and has_cap(self._origin.budget)
             ceiling = self._ceilings.get(model, MAX_OUTPUT_TOKENS)
+            added = ceiling
+            if is_ours and self._models.role.provider == "openai":
+                added = min(ceiling, max(FIRST_OUTPUT_TOKENS, GROWTH * self._last_output))
             try:
-                reply = await self._call(asked, receiver, ceiling)
+                reply = await self._call(asked, receiver, added, ceiling)
             except CallFailed as failed:
-                is_ours = not (asked.limits or self._roles_limit) and has_cap(self._origin.budget)
-                can_lower = is_ours and ceiling > LEAST_OUTPUT_TOKENS and not receiver.has_begun
-                if not (can_lower and is_limit_too_high(failed.body)):
+                if not (is_ours and (is_limit_too_high(failed.body) or exceeds_whole_rate(failed.body))):
                     raise
-                self._ceilings[model] = ceiling // 2
+                if added <= LEAST_OUTPUT_TOKENS:
+                    self.cut_by = f"{failed.reason} (codeconvoy had set the output limit to {added:,} tokens)"
+                    raise
+                self._ceilings[model] = added // 2
+                if receiver.has_begun:  # the error was part of a stream, so the agent asks again
+                    raise
                 continue
             if not reply.is_withheld:
                 return reply
@@ -245,18 +255,20 @@ class AgentCalls:
             return f"{cut}. Raise the option max_output_tokens of role {self._models.role.name}"
         return f"{cut}, the limit that it had set for the budget" if has_cap(self._origin.budget) else ""
 
-    async def _call(self, asked: ProxyRequest, receiver: HttpReceiver, ceiling: int) -> Reply:
-        """Make a call, or wait until one can be made."""
+    async def _call(self, asked: ProxyRequest, receiver: HttpReceiver, added: int, ceiling: int) -> Reply:
+        """Make a call, or wait until one can be made.
+
+        A request without an output limit gets `added`. A later call could raise that to `ceiling`.
+        """
         model, parts = asked.model or self._models.role.model, parts_of(asked.document)
         provider = self._models.provider_of(model)
-        await self._settled()
         self._check_task_limit(self.spent)
         bound, new = await self._most_input(asked, model, parts)
         asked_at = time.time()
         identity = self._identities.of(asked.target, asked.document, parts)
         origin, number = self._origin, self._delivered[identity]
         own_limit, roles_limit = max(asked.limits.values(), default=None), self._roles_limit
-        limit = min(filter(None, (own_limit, roles_limit)), default=ceiling)
+        limit = min(filter(None, (own_limit, roles_limit)), default=added)
         forwarded = Forwarded(
             method=asked.method,
             target=asked.target,
@@ -272,7 +284,7 @@ class AgentCalls:
             needed_output=max(
                 USUAL_OUTPUT_TOKENS, GROWTH * self._last_output, thinking_budget(asked.document) + 1
             ),
-            full_output=limit if own_limit is None and not self._server_cuts else 0,
+            full_output=(roles_limit or ceiling) if own_limit is None and not self._server_cuts else 0,
             surcharges=_most_surcharges(asked, bound),
             hides_usage=asked.lacks_usage,
             receiver=receiver,
@@ -294,6 +306,8 @@ class AgentCalls:
             self._server_cuts = reply.is_withheld and not self.cut_by
         self.has_new_reply = self.has_new_reply or not reply.recorded
         self.spent = total([*([self.spent] if self.spent else []), reply.usage])
+        if reply.usage_estimated and reply.is_withheld:
+            self._last_output = reply.output_limit
         if not reply.usage_estimated:
             self._last_output = reply.usage.tokens_out
             has_cache = bool(reply.usage.tokens_cached or reply.tokens_written) and not reply.recorded

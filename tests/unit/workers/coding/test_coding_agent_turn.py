@@ -154,7 +154,12 @@ def test_a_finished_agent_gets_one_notice_and_then_its_server_is_stopped(script,
     monkeypatch.setattr(turn, "BACKGROUND_SECONDS", 0)
     session = WithServer(script)
     running = turn.AgentTurn(presets()["claude-code"], session, session.look, lambda: False, 300)
-    ended = asyncio.run(asyncio.wait_for(running.run(b"do it"), WAIT_SECONDS))
+
+    async def run():
+        async with asyncio.timeout(WAIT_SECONDS):
+            return await running.run(b"do it")
+
+    ended = asyncio.run(run())
     _, notice = session.written
     assert b"npm run dev" in notice
     assert ended.progress.summary == "Again."

@@ -115,6 +115,14 @@ def test_a_format_that_can_t_be_read_is_named(repo: Path, extension: str, is_bar
     assert FORMATS[extension][1] in problem.remedy
 
 
+def test_own_repositories_ignore_the_users_default_formats(repo, monkeypatch):
+    monkeypatch.setenv("GIT_DEFAULT_HASH", "sha256")
+    monkeypatch.setenv("GIT_DEFAULT_REF_FORMAT", "reftable")
+    assert AsRemote(monkeypatch).open(repo).commit == opened(repo).commit
+    with command.scratch_repository() as scratch:
+        assert pygit2.Repository(str(scratch)).is_bare
+
+
 def test_sha_256_names_can_t_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     git(tmp_path, "init", "--quiet", "--object-format=sha256", "new")
     commit(tmp_path / "new", {"a": b"a\n"})

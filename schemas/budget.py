@@ -43,6 +43,22 @@ class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return self.nano_usd / NANO
 
 
+class Ceilings(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """The operator's limits on spending, in dollars; 0 means none."""
+
+    job_usd: float = 0.0
+    owner_day_usd: float = 0.0
+    fleet_day_usd: float = 0.0
+
+    @property
+    def has_daily(self) -> bool:
+        return self.owner_day_usd > 0 or self.fleet_day_usd > 0
+
+    @property
+    def has_any(self) -> bool:
+        return self.job_usd > 0 or self.has_daily
+
+
 class Assumed(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Money that is booked without knowing what the vendor bills."""
 

@@ -93,6 +93,14 @@ class DiskFull(Paused):
         super().__init__("Disk", reason, "No agent starts until you make room", retry_within=5.0)
 
 
+class CeilingReached(Paused):
+    """A daily ceiling has no room for a model call. The task keeps checking, since it may be raised."""
+
+    def __init__(self, reason: str, remedy: str, seconds: float) -> None:
+        super().__init__("ceiling", reason, remedy, retry_within=min(seconds, 15.0))
+        self.seconds = seconds
+
+
 class AccessDenied(Unavailable):
     """A git remote does not accept the worker's credentials."""
 

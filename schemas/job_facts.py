@@ -201,6 +201,9 @@ class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The most that all attempts of the call can cost."""
     estimate: Amounts | None = None
     """What the call counts as if its worker dies before its next fact; None: its worst case."""
+    owner: str = ""
+    day: int = 0
+    """The day of UTC, counted from the epoch, whose ceilings have admitted the call; 0: that of the fact."""
 
 
 class CallEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallEnded"):
@@ -358,7 +361,7 @@ class FleetPaused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class WorkPaused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.WorkPaused"):
-    """A worker waits for a usage limit to end, or for disk space. That time counts against no deadline."""
+    """A worker waits for a usage limit, a ceiling or disk space. That time counts against no deadline."""
 
     reason: str
     seconds: int

@@ -217,6 +217,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The groundwork or the pilot of those jobs."""
     is_update: bool = False
     """The job has no tasks, and only brings the result up to the tip of its ref."""
+    spent_usd: float = 0.0
+    """The cost of the earlier jobs. It counts against the fleet's ceiling for a job."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):

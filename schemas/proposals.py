@@ -135,6 +135,10 @@ class Terms(_Record, frozen=True, kw_only=True):
     """Set for the tasks of a campaign."""
     may_be_slow: bool = False
     """Its author has been asked about an overdue check, or can't be. The check gets its whole time limit."""
+    owner: str = ""
+    """The job's owner, who also pays for merges."""
+    earlier_usd: float = 0.0
+    """The cost of the jobs that this job continues."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):

@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.views.lookup import (
 )
 from codeconvoy.schemas.commands import RetryCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.cost import with_earlier_cost
 from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.needs import unmet_needs
 from codeconvoy.schemas.job.reverts import files_taken_back
@@ -124,6 +125,7 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     landed = {change.task_id for change in changes}
     is_outdated = await _is_outdated(fleet, job, jobs)
     spec = Leftovers(job, job.spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
+    spec = with_earlier_cost(spec, job)
     return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
 
 

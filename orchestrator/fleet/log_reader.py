@@ -68,6 +68,11 @@ class LogReader:
             number: (await self._reader.watermarks(TopicPartition(topic, number)))[1] for number in numbers
         }
 
+    async def offsets_at(self, topic: str, timestamp: int) -> Mapping[TopicPartition, int]:
+        """Return the offset in each partition before which all records are older than the timestamp."""
+        partitions = [TopicPartition(topic, number) for number in range(self.topics.partitions)]
+        return await self._reader.offsets_at(partitions, timestamp)
+
     async def records(self, at: TopicPartition, start: int, end: int) -> AsyncIterator[Record]:
         """Yield the records of a partition with start <= offset < end, in order.
 

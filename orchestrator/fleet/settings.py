@@ -16,6 +16,7 @@ from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, Secre
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes
+from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.paths import is_normal
@@ -33,6 +34,7 @@ DATA_NAME = ".convoy"
 WORKTREES = "worktrees"
 """The folder of the fleet's directory that holds the worktrees of `convoy open`."""
 PREFIX_PATTERN = "[A-Za-z0-9][A-Za-z0-9._-]{0,99}"
+MAX_CEILING_USD = 1_000_000_000
 MAX_PARTITIONS = 1_000
 MAX_GRACE_SECONDS = 7 * 24 * 3_600
 MAX_LINGER_SECONDS = 24 * 3_600
@@ -113,6 +115,7 @@ def _check_url(url: str) -> str:
 _ShownPath = Annotated[str, AfterValidator(_check_shown_path)]
 _SharedFile = Annotated[str, AfterValidator(_check_shared_file)]
 _Variable = Annotated[str, Field(pattern=r"\A[A-Za-z_]\w*(=.*)?\z")]
+_Dollars = Annotated[float, Field(ge=0, le=MAX_CEILING_USD, allow_inf_nan=False)]
 _Host = Annotated[str, AfterValidator(_check_host)]
 _Url = Annotated[str, AfterValidator(_check_url)]
 
@@ -221,6 +224,12 @@ class Settings(BaseSettings):
     """How long a worker lets its running agents finish after SIGTERM, before it hands over the rest."""
     linger_seconds: Annotated[float, Field(ge=0, le=MAX_LINGER_SECONDS)] = 600
     """How long a fleet on demand stays after the last command at a terminal."""
+    ceiling_job_usd: _Dollars = 0
+    """The most that a job and its retries may spend; 0: no ceiling."""
+    ceiling_owner_day_usd: _Dollars = 0
+    """The most that the jobs of one owner may spend in a day of UTC; 0: no ceiling."""
+    ceiling_fleet_day_usd: _Dollars = 0
+    """The most that all jobs may spend in a day of UTC; 0: no ceiling."""
 
     def for_workers(self, kafka: str = "", redis: str = "") -> WorkerSettings:
         """Return the settings that workers get. `kafka` and `redis` replace the addresses that are set."""
@@ -234,6 +243,7 @@ class Settings(BaseSettings):
             identity=self.identity,
             gate_checks=self.gate_checks,
             grace_seconds=self.grace_seconds,
+            ceilings=self.ceilings,
         )
 
     @property
@@ -241,6 +251,14 @@ class Settings(BaseSettings):
         """The folders that a fleet writes to on this machine. Only a local fleet has a data directory."""
         data = (self.data.absolute(),) if self.data.is_dir() else ()
         return (*data, self.cache.absolute(), Path(tempfile.gettempdir()))
+
+    @property
+    def ceilings(self) -> Ceilings:
+        return Ceilings(
+            job_usd=self.ceiling_job_usd,
+            owner_day_usd=self.ceiling_owner_day_usd,
+            fleet_day_usd=self.ceiling_fleet_day_usd,
+        )
 
     @property
     def identity(self) -> IdentitySettings:

@@ -417,6 +417,7 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
         ("human.deadline_seconds", spec.human.deadline_seconds, 1, MAX_SECONDS),
         ("budget.usd", spec.budget.usd, 0, MAX_NUMBER),
         ("budget.task_usd", spec.budget.task_usd, 0, MAX_NUMBER),
+        ("retry.spent_usd", spec.retry.spent_usd, 0, MAX_NUMBER),
         ("budget.tokens", spec.budget.tokens, 0, 2**53),
         ("budget.seconds", spec.budget.seconds, 0, MAX_SECONDS),
         ("parallel", spec.parallel, 0, MAX_PARALLEL),

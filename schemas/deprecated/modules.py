@@ -146,7 +146,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.llm.adapting": ("workers.llm.safeguards.adapting",),
     "workers.llm.anthropic_provider": ("workers.llm.providers.anthropic_provider",),
     "workers.llm.breaker": ("workers.llm.safeguards.breaker",),
-    "workers.llm.budget": ("workers.llm.safeguards.budget",),
+    "workers.llm.budget": ("workers.llm.safeguards.budget", "workers.llm.safeguards.metered"),
     "workers.llm.budget_log": ("workers.llm.safeguards.budget_log",),
     "workers.llm.budget_state": ("workers.llm.safeguards.budget_state",),
     "workers.llm.certificates": ("workers.llm.providers.transport",),

@@ -5,9 +5,12 @@ it lacks those that a killed worker had in flight. In old logs it may be empty: 
 rounds report when they end.
 """
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.budget import has_cap
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.tasks import AddTestsWork
 
 
@@ -18,6 +21,13 @@ def has_ledger(job: JobState) -> bool:
 def job_cost(job: JobState, reported_usd: float) -> float:
     """Return the dollars that a job has cost. `reported_usd` is the sum of `round_cost` over its rounds."""
     return job.ledger.total.usd if has_ledger(job) else max(reported_usd, job.ledger.spent.usd)
+
+
+def with_earlier_cost(successor: JobSpec, job: JobState) -> JobSpec:
+    """Return a retry or follow-up of a job that shares the job's ceiling, instead of getting a new one."""
+    assert job.spec is not None, "only a submitted job is continued"
+    spent_usd = job.spec.retry.spent_usd + job.ledger.total.usd
+    return replace(successor, retry=replace(successor.retry, spent_usd=spent_usd))
 
 
 def round_cost(

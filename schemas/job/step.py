@@ -223,6 +223,8 @@ class Step:
             goal=goal,
             deadline_seconds=spec.round_seconds,
             budget=spec.budget,
+            owner=spec.owner,
+            earlier_usd=spec.retry.spent_usd,
             is_gated=self.job.is_gated and not path,
             hold=spec.accept.holds and kind_of(work).is_authored,
             protect=(*spec.protect, *linked, *accepted),

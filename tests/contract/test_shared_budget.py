@@ -22,9 +22,10 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, Origin, Reply, Stop
-from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets, MeteredProvider
+from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
+from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import VolatileAtomicMap
 from codeconvoy.workers.llm.safeguards.worst_case import worst_of

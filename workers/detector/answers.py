@@ -141,6 +141,7 @@ def merge_task_of(record: ProposalRecord, verdict: Verdict) -> Task | None:
         goal=terms.goal,
         after=conflict.after,
         terms=terms,
+        owner=terms.owner,
         deadline_seconds=terms.deadline_seconds,
         work=MergeWork(
             proposal=conflict.proposal,

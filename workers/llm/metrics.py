@@ -57,8 +57,8 @@ class ModelMetrics:
         )
         self.budget = counter(
             "budget",
-            "Calls that waited for others of their job, were refused as nothing was left, or stay unsettled "
-            "and are estimated; budgets opened, and rebuilt from the log",
+            "Calls that waited for others, were paused at a daily ceiling, were refused as nothing was left, "
+            "or stay unsettled and are estimated; budgets opened, and rebuilt from the log",
             "what",
         )
         self.breakers = Gauge(

@@ -13,11 +13,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.budget import Amounts, Ceilings, has_cap, limits_money
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.llm.partial_reply import PartialReply
 from codeconvoy.workers.llm.usage import NO_SURCHARGES, InputSize, Surcharges, Tokens, valid_tokens
 from codeconvoy.workers.source_code import tokens
@@ -60,6 +61,27 @@ class Origin:
     task_id: str
     round: int
     budget: Budget = field(default_factory=Budget)
+    owner: str = ""
+    earlier_usd: float = 0.0
+    """The cost of the jobs that this job continues."""
+    ceilings: Ceilings = field(default_factory=Ceilings)
+    """Filled in for each call by `Budgets.with_ceilings`, since the operator may change them."""
+
+    @classmethod
+    def of(cls, task: Task) -> "Origin":
+        terms = task.terms
+        return cls(
+            task.workspace, task.job_id, task.task_id, task.round, terms.budget, task.owner, terms.earlier_usd
+        )
+
+    @property
+    def has_cap(self) -> bool:
+        """Whether the cost of each call is reserved before the call is made."""
+        return has_cap(self.budget) or self.ceilings.has_any
+
+    @property
+    def limits_money(self) -> bool:
+        return limits_money(self.budget) or self.ceilings.has_any
 
 
 class Meter(Protocol):

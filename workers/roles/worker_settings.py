@@ -7,6 +7,7 @@ whole, and `Handlers` gives each executor the ones that it uses.
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.isolation.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
@@ -47,3 +48,4 @@ class WorkerSettings:
     """The number of checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: float = GRACE_SECONDS
     """How long a worker that stops lets its running tasks finish."""
+    ceilings: Ceilings = field(default_factory=Ceilings)

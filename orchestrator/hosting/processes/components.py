@@ -16,6 +16,7 @@ from typing import Any
 from prometheus_client import CollectorRegistry
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.fleet.ceilings import FleetCeilings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
@@ -105,6 +106,7 @@ class ComponentMaker:
         self._fleet, self._instance, self._registry = fleet, instance, registry
         self._families = Families(registry)
         self._waiters = ChangeWaiters()
+        self._ceilings = FleetCeilings(fleet)
 
     @cached_property
     def _models(self) -> ModelMetrics:
@@ -206,6 +208,7 @@ class ComponentMaker:
             fleet.redact,
             fleet.kept_prompts(),
             fleet.now,
+            self._ceilings,
         )
 
     def _pool(

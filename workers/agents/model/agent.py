@@ -232,7 +232,7 @@ class ModelAgent(Agent):
             seed=None if seed == "none" else int(seed),
             json_schema=prompt.json_schema,
             deadline_seconds=max(seconds, 0.001),
-            origin=Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget),
+            origin=Origin.of(task),
         )
 
     def _validate(self, context: Context, reply: Reply) -> tuple[Answer | None, tuple[Mismatch, ...]]:

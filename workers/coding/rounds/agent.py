@@ -19,7 +19,7 @@ from codeconvoy.workers.coding.rounds.editing import edit
 from codeconvoy.workers.coding.rounds.reviewing import add_tests, review
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.wording.plan_format import parse_plan, plan_message
-from codeconvoy.workers.llm.provider import CallFailed, Failure
+from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
 from codeconvoy.workers.tasks.agents.executor import TaskAgent
 from codeconvoy.workers.tasks.agents.proposals import proposal_of
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
@@ -66,7 +66,7 @@ class CodingAgent(TaskAgent):
         """Do one round, if its model can be paid for. Report its activity, and store its commands' output."""
         if reason := dict(self._unpaid).get(task.job_id):
             raise CallFailed(Failure.QUOTA, reason)
-        await self._tools.proxy.check_usage_limits()
+        await self._tools.proxy.check_start(Origin.of(task))
         try:
             await self._tools.activities.write(task.task_id, Activity())
             async with CommandOutputs(self._tools.writer, self._tools.redact).recording(task) as log:

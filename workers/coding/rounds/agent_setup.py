@@ -137,7 +137,7 @@ class AgentRuns:
             checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
             if prepared is not None:
                 await checkout.add_generated(partial(prepared.install, sandbox))
-            origin = Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget)
+            origin = Origin.of(task)
             scratch = await asyncio.to_thread(ScratchDirectory)
             stack.callback(scratch.remove)
             socket = scratch.path / "model"

@@ -13,8 +13,16 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from codeconvoy.schemas.budget import Amounts, has_cap
-from codeconvoy.schemas.errors import AgentError, BadInput, BusError, OverBudget, Paused, Unavailable
+from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.errors import (
+    AgentError,
+    BadInput,
+    BusError,
+    CeilingReached,
+    OverBudget,
+    Paused,
+    Unavailable,
+)
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.clouds.cloud import Platform
@@ -181,6 +189,7 @@ class AgentCalls:
                 self._held_at.append(time.monotonic())
                 await self._closing.wait()
                 raise Unavailable("worker", "it is stopping", "Another worker continues the task")
+            self._origin = await self._models.budgets.with_ceilings(self._origin)
             asked = self._read(http, body)
             self.recent_requests.append(asked.document)
             on_web = ", ".join(web_tools(asked.document))
@@ -189,7 +198,7 @@ class AgentCalls:
                 return receiver.refuse(invalid(api, reason))
             try:
                 reply = await self._whole_reply(asked, receiver)
-            except OverBudget:
+            except (OverBudget, CeilingReached):
                 # Codex's turn would end at a refusal, though the budget may pay for it without the search.
                 if not on_web or web_tools(plain := without_search(asked.document)):
                     raise
@@ -198,7 +207,8 @@ class AgentCalls:
         except BadInput as bad_input:
             return receiver.refuse(not_found(api, str(bad_input)))
         except (AgentError, Unavailable) as error:
-            if on_web and isinstance(error, OverBudget):  # the rest may pay for many ordinary calls
+            # The rest may pay for many ordinary calls.
+            if on_web and isinstance(error, OverBudget | CeilingReached):
                 return receiver.refuse(invalid(api, f"{on_web} may cost more than is left of the budget"))
             if isinstance(error, Paused) or (isinstance(error, AgentError) and is_final(error)):
                 self.failure = self.failure or error
@@ -220,7 +230,7 @@ class AgentCalls:
         model = asked.model or self._models.role.model
         while True:
             await self._settled()
-            is_ours = not (asked.limits or self._roles_limit) and has_cap(self._origin.budget)
+            is_ours = not (asked.limits or self._roles_limit) and self._origin.has_cap
             ceiling = self._ceilings.get(model, MAX_OUTPUT_TOKENS)
             added = ceiling
             if is_ours and self._models.role.provider == "openai":
@@ -253,7 +263,7 @@ class AgentCalls:
         cut = f"codeconvoy cut a reply off at {tokens:,} tokens"
         if 0 < self._roles_limit <= tokens:
             return f"{cut}. Raise the option max_output_tokens of role {self._models.role.name}"
-        return f"{cut}, the limit that it had set for the budget" if has_cap(self._origin.budget) else ""
+        return f"{cut}, the limit that it had set for the budget" if self._origin.has_cap else ""
 
     async def _call(self, asked: ProxyRequest, receiver: HttpReceiver, added: int, ceiling: int) -> Reply:
         """Make a call, or wait until one can be made.
@@ -277,8 +287,7 @@ class AgentCalls:
             identity=f"{origin.job_id}:{origin.task_id}:{origin.round}:{identity}:{number}",
             max_tokens_in=bound,
             is_stream=asked.is_stream,
-            limits=tuple(asked.limits)
-            or (asked.endpoint.limits if roles_limit or has_cap(origin.budget) else ()),
+            limits=tuple(asked.limits) or (asked.endpoint.limits if roles_limit or origin.has_cap else ()),
             own_limit=own_limit,
             # Lowering the thinking budget would invalidate the server's cache of the conversation.
             needed_output=max(

@@ -80,9 +80,10 @@ class ModelProxy:
             await runner.cleanup()
             os.unlink(path)
 
-    async def check_usage_limits(self) -> None:
-        """Raise `UsageLimitReached` while an agent would find its model at a usage limit."""
+    async def check_start(self, origin: Origin) -> None:
+        """Raise `Paused` while an agent would find its model at a usage limit, or a daily ceiling reached."""
         await self._models.check_usage_limits()
+        await self._models.budgets.check_start(origin)
 
     async def close(self) -> None:
         await self._models.close()

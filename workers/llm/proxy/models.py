@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from codeconvoy.schemas.budget import Amounts, has_cap
+from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.prices import price_of
@@ -61,7 +61,8 @@ class Models:
         """Count the cost of calls that did not pass the safeguards, for their job and for Prometheus."""
         how = "assumed" if assumption else "told"
         self._chain.metrics.spent.labels(self.role.name, self.role.model, how).inc(spent.usd)
-        if has_cap(origin.budget):
+        origin = await self.budgets.with_ceilings(origin)
+        if origin.has_cap:
             await self.budgets.book(origin, spent, assumption)
         else:
             cost = CallCost()

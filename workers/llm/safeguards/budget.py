@@ -1,4 +1,4 @@
-"""Holds the worst cost of a model call against its job's budget, and settles it afterwards.
+"""Holds the worst cost of a model call in each of its scopes (see `budget_scopes`), and then settles it.
 
 Outside the retries, once per call, the worst case of all its attempts is held. If the budget has less, the
 call gets a lower output limit and fewer attempts (see `worst_case`). Before the first request is sent, the
@@ -11,35 +11,48 @@ A budget has no local fallback: if Redis or the log is unavailable, the task wai
 
 import asyncio
 import logging
-import math
-import time
 import uuid
-from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Protocol
 
 import msgspec
+from cachetools import LRUCache
 from typing_extensions import override
 
-from codeconvoy.schemas.budget import Amounts, Assumed, Ledger, dollars, has_cap, limits_money, of_budget
-from codeconvoy.schemas.errors import BusError, OverBudget, Unavailable
+from codeconvoy.schemas.budget import (
+    Amounts,
+    Assumed,
+    Ceilings,
+    Ledger,
+    cap_of,
+)
+from codeconvoy.schemas.errors import BusError, CeilingReached, OverBudget, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.metrics import ModelMetrics
-from codeconvoy.workers.llm.partial_reply import PartialReply
-from codeconvoy.workers.llm.prices import Price, budget_price
+from codeconvoy.workers.llm.prices import Price
 from codeconvoy.workers.llm.provider import (
     Call,
-    CallFailed,
     Meter,
     Origin,
     Provider,
     Reply,
     Stop,
     fingerprint,
+)
+from codeconvoy.workers.llm.safeguards.budget_scopes import (
+    ANYTHING,
+    Scope,
+    ceiling_reached,
+    day_of,
+    day_scopes,
+    fits_another_day,
+    refusal,
+    scopes_of,
 )
 from codeconvoy.workers.llm.safeguards.budget_state import (
     LEASE_SECONDS,
@@ -51,13 +64,13 @@ from codeconvoy.workers.llm.safeguards.budget_state import (
     end_reading,
     renew,
     reserve,
+    room,
     settle,
 )
-from codeconvoy.workers.llm.safeguards.estimate import ReplySize, estimated_tokens, reported_tokens
+from codeconvoy.workers.llm.safeguards.metered import price_for
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
-from codeconvoy.workers.llm.safeguards.worst_case import cost_of, covers, demand_of, fitted, worst_of
-from codeconvoy.workers.llm.usage import Tokens
+from codeconvoy.workers.llm.safeguards.worst_case import covers, demand_of, fitted, worst_of
 
 READING_SECONDS = 60.0
 """Time that one process may take to read a budget from the log before another one takes over."""
@@ -67,13 +80,9 @@ LOOK_SECONDS = 0.1
 WAIT_SECONDS = 3.0
 """A call that others leave no room for looks again after this time: they may end at any moment."""
 RENEW_SECONDS = LEASE_SECONDS / 3
-RECENT_REPLIES = 32
-"""The replies of a model by which its broken ones are estimated."""
-_ESTIMATED = "the cost of replies that broke off, or had no usage, is estimated"
-_ANYTHING = Amounts(nano_usd=1, tokens=1, ms=1)
-_MAY_STILL_RUN = (408, 504, 524)
-"""Statuses of a gateway that has stopped waiting for the model. Any other error status means that there was
-no reply, and nothing is charged."""
+START_SHARE = 0.1
+"""While this share of a daily ceiling is left, one task's refused call keeps no other agent from starting."""
+MAX_WAITING_TASKS = 10_000
 
 logger = logging.getLogger(__name__)
 
@@ -105,69 +114,158 @@ class _NoLog(BudgetLog):
 NO_LOG: BudgetLog = _NoLog()
 
 
+class CeilingSource(Protocol):
+    """The fleet's ceilings, and the ledgers of its days."""
+
+    def now(self) -> int:
+        """Return the milliseconds since the epoch."""
+        ...
+
+    async def ceilings(self) -> Ceilings: ...
+
+    async def ledger(self, day: int, name: str) -> Ledger:
+        """Read the costs of a daily scope from the log, up to its current end. May raise Unavailable."""
+        ...
+
+
+class _NoCeilings(CeilingSource):
+    """The source of a process outside a fleet."""
+
+    @override
+    def now(self) -> int:
+        return 0
+
+    @override
+    async def ceilings(self) -> Ceilings:
+        return Ceilings()
+
+    @override
+    async def ledger(self, day: int, name: str) -> Ledger:
+        raise _unknown()
+
+
+NO_CEILINGS: CeilingSource = _NoCeilings()
+
+
 @dataclass(frozen=True, slots=True)
 class Held:
     """The reservation for one call."""
 
     origin: Origin
     call_id: str
-    epoch: str
+    day: int
+    epochs: Mapping[str, str]
+    """The epoch of the state that has admitted the call, by the name of each scope."""
     worst: Amounts
+    tightest: Scope
+    """The scope that has granted the least."""
 
     def as_fact(self, estimate: Amounts | None) -> CallBegun:
-        task_id, round_ = self.origin.task_id, self.origin.round
         return CallBegun(
-            call_id=self.call_id, task_id=task_id, round=round_, worst=self.worst, estimate=estimate
+            call_id=self.call_id,
+            task_id=self.origin.task_id,
+            round=self.origin.round,
+            worst=self.worst,
+            estimate=estimate,
+            owner=self.origin.owner,
+            day=self.day,
         )
 
 
 class Budgets:
-    """The budgets of all jobs, for one process."""
+    """The budgets of all jobs and the fleet's ceilings, for one process."""
 
-    def __init__(self, states: AtomicMap[BudgetState], log: BudgetLog, metrics: ModelMetrics) -> None:
-        self._states, self._log, self._metrics = states, log, metrics
+    def __init__(
+        self,
+        states: AtomicMap[BudgetState],
+        log: BudgetLog,
+        metrics: ModelMetrics,
+        source: CeilingSource = NO_CEILINGS,
+    ) -> None:
+        self._states = states
+        self._log = log
+        self._metrics = metrics
+        self._source = source
+        self._refused = LRUCache[str, int](MAX_WAITING_TASKS)
+        """The money that the next call of each waiting task needs."""
 
-    async def hold(self, origin: Origin, worst: Amounts, need: Need | None = None) -> Held:
-        """Hold what a call may cost, or as much of it as the budget can spare.
+    async def with_ceilings(self, origin: Origin) -> Origin:
+        return replace(origin, ceilings=await self._source.ceilings())
+
+    async def hold(
+        self, origin: Origin, worst: Amounts, need: Need | None = None, *, may_pause: bool = False
+    ) -> Held:
+        """Hold what a call may cost, or as much of it as all its scopes can spare.
+
+        With `may_pause`, the wait for other jobs' calls in flight is a pause, too. A coding agent waits that
+        out instead, since a pause would stop it.
 
         Raises:
-            OverBudget: the budget does not leave as much, and never will.
-            Unavailable: other calls hold it just now, or the budget is not known.
+            OverBudget: a scope does not leave as much, and never will.
+            CeilingReached: a daily scope does not leave as much today.
+            Unavailable: other calls hold it just now, or a scope's state is not known.
         """
-        call_id = uuid.uuid4().hex
-        for _ in range(LOOKS):
-            admission, state, spent = await self._ask(origin, call_id, worst, need)
-            match admission:
-                case Admission.HELD:
-                    return Held(origin, call_id, state.epoch, state.held[call_id].worst)
-                case Admission.WAIT:
-                    self._metrics.budget.labels("waited").inc()
-                    reason = "calls in flight hold what is left of it"
-                    raise Unavailable("budget", reason, "Wait for them", retry_within=WAIT_SECONDS)
-                case Admission.REFUSED:
-                    self._metrics.budget.labels("refused").inc()
-                    raise OverBudget(_used_up(origin, spent, need.least if need else worst))
-                case Admission.LOST:
-                    await self._read(origin.job_id)
-                case Admission.READING:
-                    await asyncio.sleep(LOOK_SECONDS)
-        raise _unknown()
+        day = day_of(self._source.now())
+        return await self._hold_all(origin, day, scopes_of(origin, day), worst, need, may_pause)
 
-    async def _ask(
-        self, origin: Origin, call_id: str, worst: Amounts, need: Need | None
-    ) -> tuple[Admission, BudgetState, Amounts]:
+    async def _hold_all(
+        self,
+        origin: Origin,
+        day: int,
+        scopes: Sequence[Scope],
+        worst: Amounts,
+        need: Need | None,
+        may_pause: bool,
+    ) -> Held:
+        """Hold the call in all scopes or in none. No hold is kept while its call waits for money."""
+        held = Held(origin, uuid.uuid4().hex, day, {}, worst, scopes[0])
+        for scope in scopes:
+            try:
+                state = await self._hold_in(scope, held, need, may_pause)
+            except BaseException:
+                # If the request was cancelled or its answer is lost, Redis may have stored this hold, too.
+                await self.end(
+                    replace(held, epochs={**held.epochs, scope.name: ""}), Amounts(), is_logged=False
+                )
+                raise
+            granted = state.held[held.call_id].worst
+            tightest = held.tightest if granted == held.worst else scope
+            held = replace(
+                held, epochs={**held.epochs, scope.name: state.epoch}, worst=granted, tightest=tightest
+            )
+        self._refused.pop(origin.task_id, None)
+        return held
+
+    async def _hold_in(self, scope: Scope, held: Held, need: Need | None, may_pause: bool) -> BudgetState:
+        """Return the state of a scope once it holds the call."""
+
         def change(
             state: BudgetState | None, now: float
         ) -> tuple[BudgetState, tuple[Admission, BudgetState, Amounts]]:
-            after, (admission, _, spent) = reserve(state, now, origin.budget, call_id, worst, need)
+            after, (admission, _, spent) = reserve(state, now, scope.budget, held.call_id, held.worst, need)
             return after, (admission, after, spent)
 
-        try:
-            return await self._states.change(origin.job_id, change)
-        except asyncio.CancelledError:
-            # Redis may have done it all the same.
-            await self.end(Held(origin, call_id, "", worst), Amounts(), is_logged=False)
-            raise
+        for _ in range(LOOKS):
+            admission, state, spent = await self._states.change(scope.name, change)
+            match admission:
+                case Admission.HELD:
+                    return state
+                case Admission.WAIT:
+                    self._metrics.budget.labels("waited").inc()
+                    raise _held_by_others(scope, may_pause)
+                case Admission.REFUSED:
+                    least = need.least if need else held.worst
+                    if fits_another_day(scope, least):
+                        self._refused[held.origin.task_id] = least.nano_usd
+                        self._metrics.budget.labels("paused").inc()
+                    else:
+                        self._metrics.budget.labels("refused").inc()
+                    raise refusal(scope, spent, least, self._source.now())
+                case Admission.LOST:
+                    await self._read(scope)
+                case Admission.READING:
+                    await asyncio.sleep(LOOK_SECONDS)
+        raise _unknown()
 
     async def begin(self, held: Held, estimate: Amounts | None = None) -> None:
         """Put a call on the log, before it is made.
@@ -175,24 +273,24 @@ class Budgets:
         Raises:
             Unavailable: it must not be made.
         """
-        origin = held.origin
         try:
-            await self._log.write(origin.job_id, held.as_fact(estimate))
+            await self._log.write(held.origin.job_id, held.as_fact(estimate))
         except BusError as error:
             raise Unavailable("Kafka", str(error), "See `convoy doctor`") from error
-        if not await self._states.change(
-            origin.job_id, lambda state, now: confirm(state, now, held.call_id, held.epoch, estimate)
-        ):
-            raise _unknown()
+        for name, epoch in held.epochs.items():
+            if not await self._states.change(
+                name, partial(confirm, call_id=held.call_id, epoch=epoch, estimate=estimate)
+            ):
+                raise _unknown()
 
     async def renew(self, held: Held, estimate: Amounts, *, is_logged: bool) -> None:
         """Keep a hold for one more lease, and store the estimate: also on the log, if the call is there."""
-        job_id = held.origin.job_id
         with suppress(Unavailable, BusError):  # the last estimate stays
-            await self._states.change(job_id, lambda state, now: renew(state, now, held.call_id, estimate))
+            for name in held.epochs:
+                await self._states.change(name, lambda state, now: renew(state, now, held.call_id, estimate))
         if is_logged:
             with suppress(Unavailable, BusError):
-                await self._log.write(job_id, held.as_fact(estimate))
+                await self._log.write(held.origin.job_id, held.as_fact(estimate))
 
     async def end(
         self, held: Held, spent: Amounts, *, is_logged: bool, assumed: tuple[Assumed, ...] = ()
@@ -203,69 +301,85 @@ class Budgets:
         try:
             if is_logged:
                 await self._log.write(job_id, CallEnded(call_id=held.call_id, spent=spent, assumed=assumed))
-            await self._states.change(job_id, lambda state, now: settle(state, now, held.call_id, spent))
+            for name in held.epochs:
+                await self._states.change(name, lambda state, now: settle(state, now, held.call_id, spent))
         except (Unavailable, BusError) as error:
-            self._metrics.budget.labels("unsettled").inc()
-            logger.warning("a call counts at its estimate, since its cost can't be written: %s", error)
+            if is_logged:  # any other hold expires without a cost
+                self._metrics.budget.labels("unsettled").inc()
+                logger.warning("a call counts at its estimate, since its cost can't be written: %s", error)
+
+    def cut_off(self, held: Held, tokens: int) -> OverBudget | CeilingReached:
+        """Return the error for a reply that was longer than its hold paid for."""
+        scope = held.tightest
+        # With no more room than today, each day would pay for the same useless reply.
+        if fits_another_day(scope, held.worst + held.worst):
+            return ceiling_reached(scope, self._source.now())
+        reason = f"the rest paid for {tokens:,} tokens of a longer reply"
+        return OverBudget(f"{scope.title} is used up: {reason}. {scope.remedy}")
+
+    async def check_start(self, origin: Origin) -> None:
+        """Raise `CeilingReached` if a coding agent would get a slot and a checkout only to be refused."""
+        now = self._source.now()
+        own_need = self._refused.get(origin.task_id, 0)
+        for scope in day_scopes(await self._source.ceilings(), origin.owner, day_of(now)):
+            left, refused = await self._states.change(scope.name, partial(room, budget=scope.budget))
+            cap = cap_of(scope.budget).nano_usd
+            if left < own_need <= cap or left < min(refused, START_SHARE * cap):
+                raise ceiling_reached(scope, now)
 
     async def check(self, origin: Origin) -> None:
-        """Raise `OverBudget` if a job's budget has nothing left. Nothing stays held."""
-        if has_cap(origin.budget):
-            held = await self.hold(origin, Amounts(), Need(Amounts(), _ANYTHING))
+        """Raise as `hold` does if a scope has nothing left. Nothing stays held."""
+        origin = await self.with_ceilings(origin)
+        if origin.has_cap:
+            held = await self.hold(origin, Amounts(), Need(Amounts(), ANYTHING))
             await self.end(held, Amounts(), is_logged=False)
 
     async def book(self, origin: Origin, spent: Amounts, assumption: str = "") -> None:
-        """Add a cost that was not held beforehand, even if it exceeds the budget.
+        """Add a cost that was not held beforehand, even if it exceeds a cap.
 
         Raises:
-            Unavailable: the budget is not known, or the log can't be written.
+            Unavailable: a scope's state is not known, or the log can't be written.
         """
-        if not has_cap(origin.budget) or spent == Amounts():
+        if not origin.has_cap or spent == Amounts():
             return
-        held = await self.hold(replace(origin, budget=Budget()), spent)
+        day = day_of(self._source.now())
+        unlimited = [replace(scope, budget=Budget()) for scope in scopes_of(origin, day)]
+        held = await self._hold_all(origin, day, unlimited, spent, None, may_pause=False)
         try:
             await self.begin(held)
         finally:
             assumed = (Assumed(nano_usd=spent.nano_usd, reason=assumption),) if assumption else ()
             await self.end(held, spent, is_logged=True, assumed=assumed)
 
-    async def _read(self, job_id: str) -> None:
-        """Read a lost budget from the log, unless another call is reading it."""
-        epoch, change = uuid.uuid4().hex, self._states.change
-        if not await change(job_id, lambda s, now: begin_reading(s, now, epoch, READING_SECONDS)):
+    async def _read(self, scope: Scope) -> None:
+        """Read a lost state from the log, unless another call is reading it."""
+        epoch = uuid.uuid4().hex
+        change = self._states.change
+        if not await change(scope.name, lambda s, now: begin_reading(s, now, epoch, READING_SECONDS)):
             return
         ledger = None
         try:
             async with asyncio.timeout(READING_SECONDS):
-                ledger = await self._log.ledger(job_id)
+                if scope.day is None:
+                    ledger = await self._log.ledger(scope.name)
+                else:
+                    ledger = await self._source.ledger(scope.day, scope.name)
         except TimeoutError:
             raise _unknown() from None
         finally:
-            if await change(job_id, lambda s, now: end_reading(s, now, epoch, ledger)):
+            if await change(scope.name, lambda s, now: end_reading(s, now, epoch, ledger)):
                 self._metrics.budget.labels("rebuilt" if ledger and ledger.calls else "opened").inc()
 
 
-def _used_up(origin: Origin, spent: Amounts, worst: Amounts) -> str:
-    caps, state = origin.budget, "used up" if spent.tokens else "too small"
-    if worst == _ANYTHING:
-        return f"the budget is used up: {of_budget(spent, caps)} spent. {_raise_it(origin)}"
-    next_one = (
-        *((dollars(worst.usd),) if caps.usd else ()),
-        *((f"{worst.tokens:,} tokens",) if caps.tokens else ()),
-        *((f"{worst.ms / 1000:,.0f} s",) if caps.seconds else ()),
-    )
-    return (
-        f"the budget is {state}: {of_budget(spent, caps)} spent, and the next call may cost up to "
-        f"{', '.join(next_one)}. {_raise_it(origin)}"
-    )
-
-
-def _raise_it(origin: Origin) -> str:
-    return f"Raise it: convoy retry {origin.job_id[:8]} --budget DOLLARS" if origin.budget.usd else "Raise it"
+def _held_by_others(scope: Scope, may_pause: bool) -> Unavailable:
+    reason = f"calls in flight hold what is left of {'it' if scope.day is None else scope.title}"
+    if may_pause and scope.day is not None:
+        return CeilingReached(reason, "Wait for them", WAIT_SECONDS)
+    return Unavailable("budget", reason, "Wait for them", retry_within=WAIT_SECONDS)
 
 
 def _unknown() -> Unavailable:
-    reason = "what the job has spent is not known: it is being read from the log"
+    reason = "what has been spent is not known: it is being read from the log"
     return Unavailable("budget", reason, "Is `convoy projector` running? See `convoy doctor`")
 
 
@@ -317,14 +431,8 @@ class BudgetMeter(Meter):
         self.spent, self._running = self._with(spent), None
 
 
-def _price_for(request: Call, role: Role, price: Price | None) -> Price | None:
-    """Return the price of a call. A model without any gets one only for a budget in money: it may be free."""
-    needs_one = request.origin is not None and limits_money(request.origin.budget)
-    return budget_price(role) if price is None and needs_one else price
-
-
 class BudgetedProvider(Provider):
-    """A provider whose calls are paid for by their job's budget."""
+    """A provider whose calls are paid for by their job's budget, within the fleet's ceilings."""
 
     def __init__(
         self, provider: Provider, role: Role, price: Price | None, budgets: Budgets, attempts: int = ATTEMPTS
@@ -341,11 +449,13 @@ class BudgetedProvider(Provider):
             OverBudget: the job's budget is used up; no call was made.
             Unavailable: it is held by other calls, or not known; no call was made.
         """
-        origin = request.origin
-        if origin is None or not has_cap(origin.budget):
+        origin = await self._budgets.with_ceilings(request.origin) if request.origin else None
+        request = replace(request, origin=origin)
+        if origin is None or not origin.has_cap:
             return await self._provider.call(request)
-        price = _price_for(request, self._role, self._price)
-        held = await self._budgets.hold(origin, *demand_of(request, price, self._attempts))
+        price = price_for(request, self._role, self._price)
+        worst, need = demand_of(request, price, self._attempts)
+        held = await self._budgets.hold(origin, worst, need, may_pause=request.forwarded is None)
         paid = fitted(request, price, held.worst)
         meter = BudgetMeter(self._budgets, held, worst_of(paid, price))
         renewing = asyncio.create_task(meter.keep())
@@ -359,73 +469,9 @@ class BudgetedProvider(Provider):
             return reply
         # The reply is recorded and stored as that of the original prompt, so it must be complete.
         if reply.stop is Stop.TRUNCATED:
-            reason = f"the rest paid for {paid.max_output_tokens:,} tokens of a longer reply"
-            raise OverBudget(f"the budget is used up: {reason}. {_raise_it(origin)}")
+            raise self._budgets.cut_off(held, paid.max_output_tokens)
         usage = msgspec.structs.replace(reply.usage, prompt_sha256=fingerprint(self.name, request))
         return replace(reply, usage=usage)
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()
-
-
-def _is_free(error: BaseException, partial: PartialReply) -> bool:
-    """Return whether a request has failed before a model worked on it."""
-    if not isinstance(error, CallFailed):
-        return isinstance(error, Unavailable)
-    is_refused = bool(error.status) and error.status not in _MAY_STILL_RUN
-    return (is_refused or not error.is_sent) and partial == PartialReply()
-
-
-class MeteredProvider(Provider):
-    """A provider whose replies carry their cost, and whose requests are counted by the call's meter."""
-
-    def __init__(
-        self,
-        provider: Provider,
-        role: Role,
-        price: Price | None,
-        metrics: ModelMetrics,
-        clock: Callable[[], float] = time.monotonic,
-    ) -> None:
-        self.name = provider.name
-        self._provider, self._role, self._price, self._clock = provider, role, price, clock
-        self._spent = {how: metrics.spent.labels(role.name, role.model, how) for how in ("told", "assumed")}
-        self._recent: deque[ReplySize] = deque(maxlen=RECENT_REPLIES)
-
-    @override
-    async def call(self, request: Call) -> Reply:
-        """Make one HTTP request.
-
-        Raises:
-            Unavailable: the request must not be sent.
-        """
-        meter, partial = request.meter, PartialReply()
-        price, began = _price_for(request, self._role, self._price), self._clock()
-
-        def cost(billed: Tokens | None, later: float = 0.0) -> Amounts:
-            seconds = self._clock() - began + later
-            tokens = billed or estimated_tokens(request, partial, seconds, self._recent)
-            return msgspec.structs.replace(cost_of(tokens, price), ms=math.ceil(1000 * seconds))
-
-        if meter is not None:
-            await meter.begin(lambda later: cost(None, later))
-        began, billed = self._clock(), None
-        try:
-            reply = await self._provider.call(replace(request, meter=None, partial=partial))
-            if not reply.usage_estimated:
-                billed = reply.tokens
-                self._recent.append(ReplySize(billed.out, self._clock() - began))
-        except BaseException as error:
-            billed = Tokens(0, 0, 0) if _is_free(error, partial) else reported_tokens(partial)
-            raise
-        finally:
-            spent = cost(billed)
-            assumption = _ESTIMATED if billed is None else price.assumption if price else ""
-            if meter is not None:
-                meter.count(spent, assumption)
-            self._spent["assumed" if assumption else "told"].inc(spent.usd)
-        return replace(reply, usage=msgspec.structs.replace(reply.usage, cost_usd=spent.usd))
 
     @override
     async def close(self) -> None:

@@ -1,6 +1,6 @@
-"""The state of a job's budget that workers share, and its transitions.
+"""The state of a scope (see `budget_scopes`) that workers share, and its transitions.
 
-    spent + my least > cap                    refused, for good
+    spent + my least > cap                    refused
     spent + held by others + my need > cap    I wait until those are settled; if alone, I get the rest
     else                                      my need is held and a share of the rest, up to my worst case
 
@@ -11,7 +11,7 @@ A hold is a lease, which its worker renews with an estimate of the cost so far. 
 has died, and its connection with it: the estimate counts as spent, and the rest is free again. A worker that
 was only slow can still renew or settle its hold.
 
-Redis may lose the state at any moment. Nothing is then admitted until a worker has rebuilt it from the job's
+Redis may lose the state at any moment. Nothing is then admitted until a worker has rebuilt it from the
 log. That worker first stores a mark, and later replaces only its own mark, so that a state read before a
 second loss is never stored. A call is logged before it is made, and is made only if the state that admitted
 it still exists. A later state reads the call from the log.
@@ -19,6 +19,7 @@ it still exists. A later state reads the call from the log.
 
 from collections.abc import Mapping
 from enum import Enum, auto
+from typing import NamedTuple
 
 import msgspec
 
@@ -50,7 +51,7 @@ class Hold(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BudgetState(msgspec.Struct, frozen=True, array_like=True):
-    """A job's budget. Without an epoch it is lost."""
+    """What a scope has spent and holds. Without an epoch it is lost."""
 
     epoch: str = ""
     """Changes whenever the state is read from the log."""
@@ -62,6 +63,9 @@ class BudgetState(msgspec.Struct, frozen=True, array_like=True):
     held: Mapping[str, Hold] = {}
     settled: Mapping[str, Amounts] = {}
     """Calls that ended while the state was being read."""
+    refused: int = 0
+    """The smallest need, in billionths of a dollar, that the cap could cover but the rest did not; 0 if a call
+    has been admitted since."""
 
 
 LOST = BudgetState()
@@ -99,13 +103,16 @@ def reserve(
     if state.reading_until:
         return state, (Admission.READING, "", Amounts())
     running = [hold.worst for hold in state.held.values() if hold.until > now]
-    lost = [hold.estimate or hold.worst for hold in state.held.values() if hold.until <= now]
-    spent = total(state.spent, lost)
+    spent = _spent(state, now)
     taken = total(spent, running)
     need, admission = need or Need(worst, worst), Admission.HELD
     usual, least = (shortened(amounts, spent, budget) for amounts in (need.usual, need.least))
     if exceeds(spent + least, budget):
         admission = Admission.REFUSED
+        if not exceeds(least, budget):
+            state = msgspec.structs.replace(
+                state, refused=min(least.nano_usd, state.refused or least.nano_usd)
+            )
     elif running and exceeds(taken + usual, budget):
         admission = Admission.WAIT
     else:
@@ -113,8 +120,27 @@ def reserve(
         nano_usd, tokens, ms = map(_granted, *units)
         # Nothing is sent before `confirm`, so until then the call has cost nothing.
         hold = Hold(Amounts(nano_usd=nano_usd, tokens=tokens, ms=ms), _lease_end(now, ms), Amounts())
-        state = msgspec.structs.replace(state, held={**state.held, call_id: hold})
+        state = msgspec.structs.replace(state, held={**state.held, call_id: hold}, refused=0)
     return state, (admission, state.epoch, spent)
+
+
+def _spent(state: BudgetState, now: float) -> Amounts:
+    lost = (hold.estimate or hold.worst for hold in state.held.values() if hold.until <= now)
+    return total(state.spent, lost)
+
+
+class Room(NamedTuple):
+    """The money of a scope, in billionths of a dollar."""
+
+    left: int
+    refused: int
+    """As in `BudgetState`."""
+
+
+def room(state: BudgetState | None, now: float, budget: Budget) -> tuple[BudgetState, Room]:
+    """Return what is left of a cap in dollars, and reserve nothing. A lost state has all of it left."""
+    state = _seen(state, now)
+    return state, Room(cap_of(budget).nano_usd - _spent(state, now).nano_usd, state.refused)
 
 
 def _granted(cap: int, taken: int, usual: int, worst: int) -> int:

@@ -3,7 +3,7 @@
     a copy of the call is kept
       recorded replies and single flight
         the account's usage limit
-          the job's budget: the worst case is held, and settled afterwards; without one, the cost is logged
+          budget and ceilings: the worst case is held, and then settled; without any, the cost is logged
             retries within one deadline, and in each attempt:
               circuit breaker → place in line → place among the requests that the model answers at a time →
                 the request, and again without what the server refuses of it; metered, counted, its reply
@@ -46,15 +46,17 @@ from codeconvoy.workers.llm.safeguards.breaker import (
     circuit,
 )
 from codeconvoy.workers.llm.safeguards.budget import (
+    NO_CEILINGS,
     NO_LOG,
     BudgetedProvider,
     BudgetLog,
     Budgets,
-    MeteredProvider,
+    CeilingSource,
 )
 from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
 from codeconvoy.workers.llm.safeguards.concurrency import ConcurrentProvider, RunningRequests
 from codeconvoy.workers.llm.safeguards.cost_log import CostLoggingProvider
+from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
 from codeconvoy.workers.llm.safeguards.prompt_storing import StoringProvider
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, Rates
 from codeconvoy.workers.llm.safeguards.recorded_replies import (
@@ -166,6 +168,8 @@ class Chain:
     """Stores copies of prompts; None if no copies are kept."""
     now: Callable[[], int] = lambda: time.time_ns() // 1_000_000
     """Milliseconds since the epoch."""
+    ceilings: CeilingSource = NO_CEILINGS
+    _budgets: Budgets | None = field(default=None, init=False)
     _is_shared: bool = field(default=True, init=False)
     _logged: set[tuple[str, str]] = field(default_factory=set, init=False)
     """Configuration failures that were already logged, by provider."""
@@ -249,8 +253,10 @@ class Chain:
 
     def budgets(self) -> Budgets:
         """Return the fleet's budgets, never the process's own: another one may have spent them."""
-        states = VolatileAtomicMap(self.redis, f"{self.prefix}:budget", BudgetState, KEEP_BUDGET_SECONDS)
-        return Budgets(states, self.budget_log, self.metrics)
+        if self._budgets is None:
+            states = budget_states(self.redis, self.prefix)
+            self._budgets = Budgets(states, self.budget_log, self.metrics, self.ceilings)
+        return self._budgets
 
     def states(self, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS) -> AtomicMap[S]:
         """Return a map that the fleet shares. It falls back to a local one while Redis is unavailable."""
@@ -290,6 +296,16 @@ def shared_states(
 ) -> RedisAtomicMap[S]:
     """Return the fleet-wide map of one kind of state: `breaker`, `line`, `places` or `dialect`."""
     return RedisAtomicMap(redis, f"{prefix}:{what}", kind, keep_seconds)
+
+
+def budget_states(redis: Redis, prefix: str) -> AtomicMap[BudgetState]:
+    return VolatileAtomicMap(redis, f"{prefix}:budget", BudgetState, KEEP_BUDGET_SECONDS)
+
+
+async def forget_budget_states(redis: Redis, prefix: str) -> None:
+    """Have the next calls read their scopes from the log again."""
+    async for key in redis.scan_iter(f"{{{prefix}:budget:*", count=1_000):
+        await redis.unlink(key)
 
 
 def _seen(limits: BreakerLimits, state: BreakerState | None, now: float) -> tuple[BreakerState, Circuit]:

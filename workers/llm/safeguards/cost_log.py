@@ -1,4 +1,4 @@
-"""Writes the cost of each call to the log of a job that has no budget.
+"""Writes the cost of each call to the log of a job that has neither a budget nor a ceiling.
 
 With a budget, a call is on the log before it is made. Without one, nothing is held and no call waits for
 Redis or the log, so it is written afterwards. Either way, the job's ledger has what Prometheus counts.
@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from typing_extensions import override
 
-from codeconvoy.schemas.budget import Amounts, Assumed, has_cap
+from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.workers.llm.provider import Call, Meter, Origin, Provider, Reply
@@ -45,7 +45,9 @@ class CallCost(Meter):
         if not (self.spent.nano_usd and origin.job_id):
             return
         call_id = uuid.uuid4().hex
-        begun = CallBegun(call_id=call_id, task_id=origin.task_id, round=origin.round, worst=self.spent)
+        begun = CallBegun(
+            call_id=call_id, task_id=origin.task_id, round=origin.round, worst=self.spent, owner=origin.owner
+        )
         try:
             async with asyncio.timeout(WRITE_SECONDS):
                 await log.write(origin.job_id, begun)
@@ -65,7 +67,7 @@ class CostLoggingProvider(Provider):
 
     @override
     async def call(self, request: Call) -> Reply:
-        if request.origin is None or has_cap(request.origin.budget):
+        if request.origin is None or request.origin.has_cap:
             return await self._provider.call(request)
         cost = CallCost()
         try:

@@ -173,6 +173,12 @@ class Reader(Protocol):
         """Return the offsets that the next records of several partitions will have, in one request."""
         ...
 
+    async def offsets_at(
+        self, partitions: Sequence[TopicPartition], timestamp: int
+    ) -> Mapping[TopicPartition, int]:
+        """Return the offset of each partition's first record with this timestamp or a later one, else its end."""
+        ...
+
     async def read(
         self, partition: TopicPartition, offset: int, max_records: int, timeout: float
     ) -> Sequence[Record]:

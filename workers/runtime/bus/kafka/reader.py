@@ -80,7 +80,16 @@ class KafkaReader(Reader):
             Unavailable: the broker can't be reached.
         """
         loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self._ends_thread, self._ends_of, partitions)
+        return await loop.run_in_executor(self._ends_thread, self._offsets_at, partitions, _LATEST)
+
+    @override
+    async def offsets_at(
+        self, partitions: Sequence[TopicPartition], timestamp: int
+    ) -> Mapping[TopicPartition, int]:
+        ends = await self.ends(partitions)  # first, so that a record that comes in between is not passed
+        loop = asyncio.get_running_loop()
+        found = await loop.run_in_executor(self._ends_thread, self._offsets_at, partitions, timestamp)
+        return {at: offset if offset >= 0 else ends[at] for at, offset in found.items()}
 
     @override
     async def read(
@@ -124,8 +133,10 @@ class KafkaReader(Reader):
         ask = partial(self._ends.get_watermark_offsets, as_kafka(partition), timeout=_CALL_SECONDS)
         return self._complaints.ask(self._ends, ask)
 
-    def _ends_of(self, partitions: Sequence[TopicPartition]) -> Mapping[TopicPartition, int]:
-        asked = [as_kafka(at, _LATEST) for at in partitions]
+    def _offsets_at(
+        self, partitions: Sequence[TopicPartition], timestamp: int
+    ) -> Mapping[TopicPartition, int]:
+        asked = [as_kafka(at, timestamp) for at in partitions]
         for topic in {at.topic for at in partitions}:
             self._find_leaders(self._ends, topic)
 

@@ -19,8 +19,9 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import OwnPrice, Price, budget_price, check_prices, price_of
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Origin, Reply, Stop
-from codeconvoy.workers.llm.safeguards.budget import RENEW_SECONDS, BudgetedProvider, Budgets, MeteredProvider
+from codeconvoy.workers.llm.safeguards.budget import RENEW_SECONDS, BudgetedProvider, Budgets
 from codeconvoy.workers.llm.safeguards.budget_state import LEASE_SECONDS, LOST, BudgetState
+from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap

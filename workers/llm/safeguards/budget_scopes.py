@@ -1,0 +1,119 @@
+"""The scopes that pay for a model call: its job, its owner's day, and the fleet's day.
+
+A call needs room in each of them. Days are those of UTC, and a call counts for the day on which it was
+admitted.
+"""
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+import msgspec
+
+from codeconvoy.schemas.budget import NANO, Amounts, Ceilings, dollars, exceeds, has_cap, of_budget
+from codeconvoy.schemas.errors import CeilingReached, OverBudget
+from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.workers.llm.provider import Origin
+
+DAY_MS = 86_400_000
+ANYTHING = Amounts(nano_usd=1, tokens=1, ms=1)
+"""The need of an agent whose calls can't be reserved."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """Calls that share a cap."""
+
+    name: str
+    """The key of the scope's state and ledger."""
+    budget: Budget
+    title: str
+    remedy: str
+    day: int | None = None
+    """The day, counted from the epoch, if the scope ends at midnight."""
+
+
+def day_of(timestamp: int) -> int:
+    return timestamp // DAY_MS
+
+
+def day_name(day: int, owner: str | None = None) -> str:
+    """Return the name of an owner's day, or of the fleet's. All jobs without an owner share the owner ""."""
+    return f"fleet:{day}" if owner is None else f"owner:{day}:{owner}"
+
+
+def scopes_of(origin: Origin, day: int) -> list[Scope]:
+    """Return the scopes that limit a call. The job comes first, since no waiting lifts its cap."""
+    scopes = (_job_scope(origin), *day_scopes(origin.ceilings, origin.owner, day))
+    return [scope for scope in scopes if has_cap(scope.budget)]
+
+
+def day_scopes(ceilings: Ceilings, owner: str, day: int) -> list[Scope]:
+    whose = f"owner {owner!r}" if owner else "jobs without an owner"
+    entries = (
+        (day_name(day, owner), ceilings.owner_day_usd, whose, "CONVOY_CEILING_OWNER_DAY_USD"),
+        (day_name(day), ceilings.fleet_day_usd, "the fleet", "CONVOY_CEILING_FLEET_DAY_USD"),
+    )
+    return [
+        Scope(
+            name=name,
+            budget=Budget(usd=usd),
+            title=f"the daily ceiling of {dollars(usd)} for {subject}",
+            remedy=f"The operator can raise {setting}",
+            day=day,
+        )
+        for name, usd, subject, setting in entries
+        if usd
+    ]
+
+
+def _job_scope(origin: Origin) -> Scope:
+    """Return the job's own budget, or what its earlier attempts have left of the ceiling if that is less."""
+    own = origin.budget
+    ceiling = origin.ceilings.job_usd
+    left = max(1 / NANO, ceiling - origin.earlier_usd)  # 0 would be no cap
+    if not ceiling or 0 < own.usd < left:
+        remedy = f"Raise it: convoy retry {origin.job_id[:8]} --budget DOLLARS" if own.usd else "Raise it"
+        return Scope(name=origin.job_id, budget=own, title="the budget", remedy=remedy)
+    title = f"the ceiling of {dollars(ceiling)} for a job"
+    if own.tokens or own.seconds:
+        title = f"the budget or {title}"
+    if origin.earlier_usd:
+        title += f", less {dollars(origin.earlier_usd)} for its earlier attempts,"
+    return Scope(
+        name=origin.job_id,
+        budget=msgspec.structs.replace(own, usd=left),
+        title=title,
+        remedy="The operator can raise CONVOY_CEILING_JOB_USD",
+    )
+
+
+def ceiling_reached(scope: Scope, now: int) -> CeilingReached:
+    """Return the pause until a daily scope ends. `now` is in milliseconds since the epoch."""
+    assert scope.day is not None, "only a day ends"
+    midnight = (scope.day + 1) * DAY_MS
+    until = datetime.fromtimestamp(midnight / 1000, UTC)
+    reason = f"waiting until {until:%Y-%m-%d %H:%M} UTC: {scope.title} does not cover another call"
+    return CeilingReached(reason, scope.remedy, max(1.0, (midnight - now) / 1000))
+
+
+def fits_another_day(scope: Scope, need: Amounts) -> bool:
+    return scope.day is not None and not exceeds(need, scope.budget)
+
+
+def refusal(scope: Scope, spent: Amounts, need: Amounts, now: int) -> OverBudget | CeilingReached:
+    """Return the error for a call that needs more than is left of a scope."""
+    if fits_another_day(scope, need):
+        return ceiling_reached(scope, now)
+    caps = scope.budget
+    if need == ANYTHING:
+        return OverBudget(f"{scope.title} is used up: {of_budget(spent, caps)} spent. {scope.remedy}")
+    state = "used up" if spent.tokens and scope.day is None else "too small"
+    next_one = (
+        *((dollars(need.usd),) if caps.usd else ()),
+        *((f"{need.tokens:,} tokens",) if caps.tokens else ()),
+        *((f"{need.ms / 1000:,.0f} s",) if caps.seconds else ()),
+    )
+    return OverBudget(
+        f"{scope.title} is {state}: {of_budget(spent, caps)} spent, and the next call may cost up to "
+        f"{', '.join(next_one)}. {scope.remedy}"
+    )

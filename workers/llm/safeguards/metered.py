@@ -1,0 +1,102 @@
+"""Measures the cost of each request to a model, or estimates it if its usage is not reported."""
+
+import math
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import replace
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.llm.partial_reply import PartialReply
+from codeconvoy.workers.llm.prices import Price, budget_price
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Provider,
+    Reply,
+)
+from codeconvoy.workers.llm.safeguards.estimate import ReplySize, estimated_tokens, reported_tokens
+from codeconvoy.workers.llm.safeguards.worst_case import cost_of
+from codeconvoy.workers.llm.usage import Tokens
+
+RECENT_REPLIES = 32
+"""The replies of a model by which its broken ones are estimated."""
+_ESTIMATED = "the cost of replies that broke off, or had no usage, is estimated"
+_MAY_STILL_RUN = (408, 504, 524)
+"""Statuses of a gateway that has stopped waiting for the model. Any other error status means that there was
+no reply, and nothing is charged."""
+
+
+def price_for(request: Call, role: Role, price: Price | None) -> Price | None:
+    """Return the price of a call. A model without any gets one only for a budget in money: it may be free."""
+    needs_one = request.origin is not None and request.origin.limits_money
+    return budget_price(role) if price is None and needs_one else price
+
+
+def _is_free(error: BaseException, partial: PartialReply) -> bool:
+    """Return whether a request has failed before a model worked on it."""
+    if not isinstance(error, CallFailed):
+        return isinstance(error, Unavailable)
+    is_refused = bool(error.status) and error.status not in _MAY_STILL_RUN
+    return (is_refused or not error.is_sent) and partial == PartialReply()
+
+
+class MeteredProvider(Provider):
+    """A provider whose replies carry their cost, and whose requests are counted by the call's meter."""
+
+    def __init__(
+        self,
+        provider: Provider,
+        role: Role,
+        price: Price | None,
+        metrics: ModelMetrics,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.name = provider.name
+        self._provider, self._role, self._price, self._clock = provider, role, price, clock
+        self._spent = {how: metrics.spent.labels(role.name, role.model, how) for how in ("told", "assumed")}
+        self._recent: deque[ReplySize] = deque(maxlen=RECENT_REPLIES)
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        """Make one HTTP request.
+
+        Raises:
+            Unavailable: the request must not be sent.
+        """
+        meter, partial = request.meter, PartialReply()
+        price, began = price_for(request, self._role, self._price), self._clock()
+
+        def cost(billed: Tokens | None, later: float = 0.0) -> Amounts:
+            seconds = self._clock() - began + later
+            tokens = billed or estimated_tokens(request, partial, seconds, self._recent)
+            return msgspec.structs.replace(cost_of(tokens, price), ms=math.ceil(1000 * seconds))
+
+        if meter is not None:
+            await meter.begin(lambda later: cost(None, later))
+        began, billed = self._clock(), None
+        try:
+            reply = await self._provider.call(replace(request, meter=None, partial=partial))
+            if not reply.usage_estimated:
+                billed = reply.tokens
+                self._recent.append(ReplySize(billed.out, self._clock() - began))
+        except BaseException as error:
+            billed = Tokens(0, 0, 0) if _is_free(error, partial) else reported_tokens(partial)
+            raise
+        finally:
+            spent = cost(billed)
+            assumption = _ESTIMATED if billed is None else price.assumption if price else ""
+            if meter is not None:
+                meter.count(spent, assumption)
+            self._spent["assumed" if assumption else "told"].inc(spent.usd)
+        return replace(reply, usage=msgspec.structs.replace(reply.usage, cost_usd=spent.usd))
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()

@@ -18,6 +18,9 @@ x-process: &process
     CONVOY_REDIS: redis://redis:6379/0
     CONVOY_PREFIX: ${CONVOY_PREFIX:-convoy}
     CONVOY_PARTITIONS: ${CONVOY_PARTITIONS:-12}
+    CONVOY_CEILING_JOB_USD: ${CONVOY_CEILING_JOB_USD:-0}
+    CONVOY_CEILING_OWNER_DAY_USD: ${CONVOY_CEILING_OWNER_DAY_USD:-0}
+    CONVOY_CEILING_FLEET_DAY_USD: ${CONVOY_CEILING_FLEET_DAY_USD:-0}
     CONVOY_ROLES: /etc/codeconvoy/roles.toml
     CONVOY_CACHE: /var/cache/codeconvoy
     # Running agents get this long to finish when their container is stopped.

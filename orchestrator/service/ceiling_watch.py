@@ -24,7 +24,6 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.job_facts import JobFact, WorkPaused
-from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.llm.safeguards.budget_scopes import ceiling_reached, day_name, day_of, day_scopes
 from codeconvoy.workers.llm.safeguards.budget_state import room
 from codeconvoy.workers.llm.safeguards.chain import budget_states, forget_budget_states
@@ -74,7 +73,9 @@ class CeilingMetrics(Collector):
 class CeilingWatch:
     """The orchestrator's part in the ceilings."""
 
-    def __init__(self, fleet: Fleet, source: FleetCeilings, jobs: JobMetrics, metrics: CeilingMetrics) -> None:
+    def __init__(
+        self, fleet: Fleet, source: FleetCeilings, jobs: JobMetrics, metrics: CeilingMetrics
+    ) -> None:
         self._fleet = fleet
         self._source = source
         self._jobs = jobs

@@ -5,7 +5,7 @@ all processes is right, however many orchestrators there are.
 """
 
 from collections import Counter as Count
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import product
 
@@ -35,6 +35,7 @@ JOB_BUCKETS = (10, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400, 28_800, 8
 """The bounds of the histogram of durations, in seconds."""
 NEARLY = 0.9
 """A budget of which this share is used is nearly used up."""
+_FOR_WORKERS = (TaskStatus.DISPATCHED, TaskStatus.MERGING)
 _ENDS = [status for status in JobStatus if status.ended]
 _PROPOSALS = (*(kind for kind in AnswerKind if kind is not AnswerKind.CLOSED), "merged", "unchanged")
 
@@ -53,6 +54,8 @@ class _OpenJob:
     """When the job began to wait for the gate, or last got an answer from it; None: nothing is queued."""
     problems: int = 0
     """The latest count of a campaign's finder."""
+    owner: str = ""
+    paused_until: int = 0
 
 
 class JobMetrics(Collector, Observer[JobState]):
@@ -117,6 +120,16 @@ class JobMetrics(Collector, Observer[JobState]):
     def revoked(self, partition: int) -> None:
         self._open.pop(partition, None)
 
+    def waiting_jobs(self, roles: Collection[str], at: int) -> Mapping[str, list[str]]:
+        """Return the jobs that have a task for one of these roles and no pause at this time, by owner."""
+        waiting: dict[str, list[str]] = {}
+        for known in self._open.values():
+            for job_id, job in known.items():
+                awaited = {role for role, status in job.tasks if status in _FOR_WORKERS}
+                if job.paused_until < at and not awaited.isdisjoint(roles):
+                    waiting.setdefault(job.owner, []).append(job_id)
+        return waiting
+
     def _follow(self, known: _OpenJob | None, before: JobState | None, after: JobState) -> _OpenJob:
         """Return the figures after a change. If the earlier ones are known, only changed tasks are read."""
         if known is None or before is None:
@@ -137,7 +150,14 @@ class JobMetrics(Collector, Observer[JobState]):
         used = used_share(after.ledger.spent, after.spec.budget) if after.spec is not None else 0.0
         is_queued = tasks[RUNNER_ROLE, TaskStatus.QUEUED] > 0
         return _OpenJob(
-            after.status, +tasks, merging, used, moved_at if is_queued else None, after.campaign.left
+            after.status,
+            +tasks,
+            merging,
+            used,
+            moved_at if is_queued else None,
+            after.campaign.left,
+            after.spec.owner if after.spec else "",
+            after.pauses.reported.until,
         )
 
     def _expose(self, role: str) -> None:

@@ -22,6 +22,11 @@ REPORT_SECONDS = 60
 """The interval at which a continuing pause is reported again."""
 
 
+def announcement_of(pause: Paused, redact: Redact) -> WorkPaused:
+    seconds = math.ceil(min(pause.seconds, PAUSE_SECONDS))
+    return WorkPaused(reason=redact(str(pause))[:MAX_CHARS], seconds=seconds)
+
+
 class Pauses:
     """The pauses of one worker."""
 
@@ -67,9 +72,8 @@ class Pauses:
         self._due = {job_id: due for job_id, due in self._due.items() if due > now}
         if not task.job_id or task.job_id in self._due:
             return
-        reason, seconds = self._redact(str(pause))[:MAX_CHARS], math.ceil(min(pause.seconds, PAUSE_SECONDS))
         self._due[task.job_id] = now + min(pause.seconds, REPORT_SECONDS)
         try:
-            await self._writer.report_pause(task, WorkPaused(reason=reason, seconds=seconds))
+            await self._writer.report_pause(task, announcement_of(pause, self._redact))
         except OUTAGE_ERRORS:  # the next look reports it
             self._due.pop(task.job_id, None)

@@ -53,7 +53,7 @@ async def diagnose_broker(
     """
     topics = Topics(connection.prefix, connection.partitions)
     try:
-        needed = rights_by_process(topics, roles_of(settings))
+        needed = rights_by_process(topics, roles_of(settings), settings.ceilings.has_daily)
     except BadInput:
         needed = rights_by_process(topics, {})  # what is wrong with the roles is a finding of its own
     client = kafka_settings(settings, connection.kafka)

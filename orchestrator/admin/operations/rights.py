@@ -58,13 +58,18 @@ class Grant:
     rights: tuple[Right, ...]
 
 
-def rights_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str, tuple[Right, ...]]:
+def rights_by_process(
+    topics: Topics, roles: Mapping[str, Role], has_daily_ceiling: bool = False
+) -> Mapping[str, tuple[Right, ...]]:
     """Return the least rights with which each process can work, by the names of `access_by_process` and
     `operator`.
     """
     operations = (Operation.READ, Operation.WRITE, Operation.CREATE, Operation.DELETE)
     return {
-        **{name: _rights(topics, access) for name, access in access_by_process(topics, roles).items()},
+        **{
+            name: _rights(topics, access)
+            for name, access in access_by_process(topics, roles, has_daily_ceiling).items()
+        },
         OPERATOR: (
             *_on_all(topics, Resource.TOPIC, *operations, Operation.DESCRIBE_CONFIGS),
             *_on_all(topics, Resource.GROUP, Operation.DESCRIBE, Operation.DELETE),
@@ -73,7 +78,11 @@ def rights_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str,
 
 
 def grants(
-    topics: Topics, roles: Mapping[str, Role], processes: Sequence[str], principal: str
+    topics: Topics,
+    roles: Mapping[str, Role],
+    processes: Sequence[str],
+    principal: str,
+    has_daily_ceiling: bool = False,
 ) -> Sequence[Grant]:
     """Return the grants that these processes need, or that all processes need if none is named.
 
@@ -82,11 +91,12 @@ def grants(
         roles: of the fleet.
         processes: names of `rights_by_process`.
         principal: of each process; {prefix} and {process} are replaced.
+        has_daily_ceiling: as for `access_by_process`.
 
     Raises:
         BadInput: there is no such process.
     """
-    known = rights_by_process(topics, roles)
+    known = rights_by_process(topics, roles, has_daily_ceiling)
     check_processes(processes, known)
     return [
         Grant(

@@ -42,12 +42,15 @@ class Access:
         return tuple(dict.fromkeys((*self.consumes.values(), *self.reads, *self.writes)))
 
 
-def access_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str, Access]:
+def access_by_process(
+    topics: Topics, roles: Mapping[str, Role], has_daily_ceiling: bool = False
+) -> Mapping[str, Access]:
     """Return the topics that each process reads and writes, by its name: `orchestrator`, `projector`,
-    `detector`, a role, or `submitter`."""
+    `detector`, a role, or `submitter`. Under a daily ceiling, the workers of agents read the day's costs."""
     letters, tasks = (topics.dead_letters,), {role: topics.tasks(role) for role in (*SERVICE_ROLES, *roles)}
     mergers = (MERGE_ROLE, *(name for name, role in roles.items() if role.kind is RoleKind.MERGE))
     replies = (topics.submission_answers, topics.submission_updates)
+    costs = dict.fromkeys(roles, (topics.jobs,)) if has_daily_ceiling else {}
     return {
         SUBMITTER: Access(reads=replies, writes=(topics.submissions,)),
         "orchestrator": Access(
@@ -76,7 +79,7 @@ def access_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str,
     } | {
         role: Access(
             consumes={topics.group(f"worker.{role}"): queue},
-            reads=(topics.proposals, topics.results, *letters),
+            reads=(topics.proposals, topics.results, *costs.get(role, ()), *letters),
             writes=(topics.results, topics.proposals, topics.jobs, *letters),
         )
         for role, queue in tasks.items()

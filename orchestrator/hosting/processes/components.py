@@ -21,6 +21,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
+from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics, CeilingWatch
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
@@ -124,6 +125,10 @@ class ComponentMaker:
     def _submissions(self) -> SubmissionMetrics:
         return SubmissionMetrics(self._registry, self._fleet.topics)
 
+    @cached_property
+    def _ceiling_watch(self) -> CeilingWatch:
+        return CeilingWatch(self._fleet, self._ceilings, self._jobs, CeilingMetrics(self._registry))
+
     def make(self, kind: str, role: str = "") -> Component:
         """Make the component of a kind: a name of `FOLDS`, or `worker` and its role.
 
@@ -140,9 +145,10 @@ class ComponentMaker:
         healths = {name: Health(time.monotonic) for name in engines}
 
         async def start() -> Engine:
-            return partial(
-                run_all, [self._fold(consumer, name, healths[name]) for name, consumer in engines.items()]
-            )
+            loops = [self._fold(consumer, name, healths[name]) for name, consumer in engines.items()]
+            if kind == "orchestrator":
+                loops.append(partial(_run_until_stopped, self._ceiling_watch.run))
+            return partial(run_all, loops)
 
         return Component(kind, FOLDS[kind], healths, start)
 

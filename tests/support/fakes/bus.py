@@ -77,6 +77,16 @@ class MemoryReader(Reader):
         return {at: len(self._process.broker.log(at).entries) for at in partitions}
 
     @override
+    async def offsets_at(
+        self, partitions: Sequence[TopicPartition], timestamp: int
+    ) -> Mapping[TopicPartition, int]:
+        def find(at: TopicPartition, end: int) -> int:
+            records = (entry.record for entry in self._process.broker.log(at).entries if entry.record)
+            return next((record.offset for record in records if record.timestamp >= timestamp), end)
+
+        return {at: find(at, end) for at, end in (await self.ends(partitions)).items()}
+
+    @override
     async def read(
         self, partition: TopicPartition, offset: int, max_records: int, timeout: float
     ) -> Sequence[Record]:

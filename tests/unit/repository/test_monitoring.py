@@ -12,6 +12,7 @@ from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
+from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
 from codeconvoy.schemas.roles import Role, RoleKind
@@ -84,6 +85,7 @@ def exposed() -> str:
     registry = CollectorRegistry()
     Families(registry)
     GateMetrics(registry)
+    CeilingMetrics(registry)
     RedisMetrics(registry)
     SubmissionMetrics(registry, Topics("p"))
     ModelMetrics(registry)

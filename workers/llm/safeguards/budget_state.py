@@ -64,8 +64,8 @@ class BudgetState(msgspec.Struct, frozen=True, array_like=True):
     settled: Mapping[str, Amounts] = {}
     """Calls that ended while the state was being read."""
     refused: int = 0
-    """The smallest need, in billionths of a dollar, that the cap could cover but the rest did not; 0 if a call
-    has been admitted since."""
+    """The smallest need, in billionths of a dollar, that the cap could cover but the rest did not; 0 if a
+    call has been admitted since."""
 
 
 LOST = BudgetState()

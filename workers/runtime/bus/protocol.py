@@ -176,7 +176,7 @@ class Reader(Protocol):
     async def offsets_at(
         self, partitions: Sequence[TopicPartition], timestamp: int
     ) -> Mapping[TopicPartition, int]:
-        """Return the offset of each partition's first record with this timestamp or a later one, else its end."""
+        """Return the offset of each partition's first record from this timestamp on, or else its end."""
         ...
 
     async def read(

@@ -39,7 +39,7 @@ def acl(
     """
     settings = load_settings()
     topics = Topics(settings.prefix, settings.partitions)
-    needed = grants(topics, roles_of(settings), processes or (), principal)
+    needed = grants(topics, roles_of(settings), processes or (), principal, settings.ceilings.has_daily)
     if output is Output.JSON:
         print_json(needed)
         return

@@ -11,15 +11,19 @@ from codeconvoy.orchestrator.actions.submit import _as_json
 from codeconvoy.orchestrator.service.submissions import read_job
 from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
+from codeconvoy.schemas.budget import NANO, Amounts, Ledger
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import Budget, JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.agents.contract import Vote
+from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.worlds.job_world import JobWorld
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 
@@ -112,6 +116,13 @@ def test_a_job_that_never_began_is_submitted_as_it_was(tmp_path, given, usd):
     job = JobState(job_id="j", spec=spec, status=JobStatus.FAILED)
     planned = asyncio.run(plan_retry(MemoryFleet({}, tmp_path), job, given))
     assert planned == replace(spec, budget=Budget(usd=usd, tokens=9), retry=Retry(job="j"))
+
+
+def test_the_calls_of_a_retry_or_follow_up_know_the_cost_of_all_earlier_jobs(tmp_path):
+    spec = JobSpec(repository="/r", files=("*",), retry=Retry(job="first", spent_usd=2))
+    job = JobState(job_id="j", spec=spec, ledger=Ledger(spent=Amounts(nano_usd=3 * NANO)))
+    for successor in (asyncio.run(plan_retry(MemoryFleet({}, tmp_path), job, 1_000)), follow_up(job, ())):
+        assert Origin.of(JobWorld(successor).queue[0]).earlier_usd == 5
 
 
 def submitted(count, earlier):

@@ -32,6 +32,11 @@ ACCESS = access_by_process(TOPICS, ROLES)
 DESIGN = ROOT / "docs" / "design" / "architecture.md"
 
 
+def test_only_a_daily_ceiling_makes_agents_workers_need_the_right_to_read_jobs() -> None:
+    assert TOPICS.jobs not in ACCESS["generator"].reads
+    assert TOPICS.jobs in access_by_process(TOPICS, ROLES, has_daily_ceiling=True)["generator"].reads
+
+
 def test_the_groups_and_topics_are_those_of_the_components(tmp_path: Path) -> None:
     redis = open_redis(f"redis://{CLOSED}/0")
     fleet = Fleet(

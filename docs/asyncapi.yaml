@@ -974,6 +974,7 @@ components:
             causes: []
             example: null
             is_update: false
+            spent_usd: 0.0
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1449,6 +1450,10 @@ components:
           description: The job has no tasks, and only brings the result up to the tip of its ref.
           type: boolean
           default: false
+        spent_usd:
+          description: The cost of the earlier jobs. It counts against the fleet's ceiling for a job.
+          type: number
+          default: 0.0
       required: []
       additionalProperties: false
     RetryCommand:

@@ -229,7 +229,7 @@ def test_the_orchestrator_pauses_jobs_whose_tasks_no_worker_has_tried(play):
         jobs = {"waits": ("a", ROLE.name), "of another": ("b", ROLE.name), "free": ("a", "isort")}
         for job_id, (owner, role) in jobs.items():
             world = JobWorld(spec(owner=owner, pipeline=Pipeline(generate=(role,), review=(), test=())))
-            world.imported("a.py")
+            world.imports("a.py")
             await process.jobs.stored({0: {job_id: (None, world.state)}})
         await process.watch.update()
         log = reader_of(company.fleet)

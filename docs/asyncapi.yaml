@@ -975,6 +975,7 @@ components:
             example: null
             is_update: false
             spent_usd: 0.0
+            workspace: ''
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1108,6 +1109,10 @@ components:
           additionalProperties:
             type: string
           default: {}
+        has_default_owner:
+          description: A client has filled in `owner`. The job may continue a result from before jobs had owners.
+          type: boolean
+          default: false
       required:
       - repository
       additionalProperties: false
@@ -1454,6 +1459,10 @@ components:
           description: The cost of the earlier jobs. It counts against the fleet's ceiling for a job.
           type: number
           default: 0.0
+        workspace:
+          description: The workspace of the earlier job, if that has no owner by which its result could be found.
+          type: string
+          default: ''
       required: []
       additionalProperties: false
     RetryCommand:

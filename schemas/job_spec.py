@@ -219,6 +219,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The job has no tasks, and only brings the result up to the tip of its ref."""
     spent_usd: float = 0.0
     """The cost of the earlier jobs. It counts against the fleet's ceiling for a job."""
+    workspace: str = ""
+    """The workspace of the earlier job, if that has no owner by which its result could be found."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -360,6 +362,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The person or program that the job is for. The submitter claims it, and nothing verifies it."""
     labels: dict[str, str] = {}
     """Names and values by which jobs are found, such as `team: payments`."""
+    has_default_owner: bool = False
+    """A client has filled in `owner`. The job may continue a result from before jobs had owners."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:
@@ -395,6 +399,11 @@ def workspace_for(repository: str, ref: str) -> str:
     slugs = (_slug(re.split(r"[/:]", spelled)[-1], 40), _slug(ref, 20))
     digest = ids.sha256(f"{spelled}\0{ref}".encode())[:8]
     return "-".join((*(slug for slug in slugs if slug), digest))
+
+
+def workspace_of_owner(workspace: str, owner: str) -> str:
+    """Derive the name of an owner's workspace from one that belongs to somebody else."""
+    return "-".join(filter(None, (workspace, _slug(owner, 12), ids.sha256(owner.encode())[:6])))
 
 
 def _slug(text: str, limit: int) -> str:

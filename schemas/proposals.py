@@ -74,6 +74,16 @@ class WorkspaceOpened(
     """The settings of the workspace's gate; None: it has no gate."""
     carried_by: str = ""
     """The job that has opened the workspace to carry the kept changes of `follows` into it."""
+    owner: str | None = None
+    """The owner of the job that opened the workspace. None: it is from before jobs had owners."""
+
+
+class WorkspaceAdopted(
+    _Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.WorkspaceAdopted"
+):
+    """An owner claims a workspace from before jobs had owners. The first claim counts."""
+
+    owner: str
 
 
 class Edit(_Record, frozen=True, kw_only=True):
@@ -267,7 +277,9 @@ class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """All tasks of the job: their rounds are forgotten."""
 
 
-ProposalPayload = WorkspaceOpened | Proposed | Unmerged | Void | Close | CheckFailed | GateRecord
+ProposalPayload = (
+    WorkspaceOpened | Proposed | Unmerged | Void | Close | CheckFailed | GateRecord | WorkspaceAdopted
+)
 
 
 class ProposalRecord(_Record, frozen=True, kw_only=True):

@@ -182,6 +182,10 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The output with which that workspace fails the check since it has taken in the ref."""
     is_update: bool = False
     """The job has no goal of its own."""
+    may_adopt: bool = False
+    """The job's `has_default_owner`."""
+    earlier_workspace: str = ""
+    """The job's `retry.workspace`."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):

@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.actions.update import read_earlier_authors
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.client.threads import in_thread
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
@@ -104,6 +105,9 @@ class JobControl:
 
     def preview(self, spec: JobSpec, *, is_dry_run: bool = False) -> Preview:
         """Check a job against its repository and, if it would run there, against this machine."""
+        if not (spec.owner or spec.retry.job or spec.retry.follow_up):  # those inherit even an empty owner
+            owner = self.settings.owner or current_owner()
+            spec = msgspec.structs.replace(spec, owner=owner, has_default_owner=True)
         if self.is_watched is not None:
             human = msgspec.structs.replace(spec.human, at_terminal=self.is_watched)
             spec = msgspec.structs.replace(spec, human=human)

@@ -65,6 +65,8 @@ class JobOptions(TypedDict, total=False):
     pr_fork: str
     allow_ci_changes: bool
     allow_uncommitted: bool
+    owner: str | None
+    label: Sequence[str] | Mapping[str, str] | None
 
 
 def refuse_issue(goal: "IssueGoal") -> None:
@@ -178,6 +180,8 @@ def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
         ),
         human=_with_given(spec.human, wait_for_answers=options.get("wait_for_answers")),
         budget=_with_given(spec.budget, task_usd=options.get("task_budget")),
+        owner=options.get("owner"),
+        labels=spec.labels | parse_labels(options.get("label") or ()),
         escalate=options.get("escalate"),
         groundwork=options.get("groundwork"),
         pilot=options.get("pilot"),
@@ -185,6 +189,19 @@ def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
         preflight=spec.preflight and not options.get("no_preflight"),
         gate=spec.gate and not options.get("no_gate"),
     )
+
+
+def parse_labels(given: Sequence[str] | Mapping[str, str]) -> dict[str, str]:
+    """Return the labels of a mapping, or of texts like `team=payments`."""
+    if isinstance(given, Mapping):
+        return dict(given)
+    labels = {}
+    for text in [given] if isinstance(given, str) else given:
+        name, separator, value = text.partition("=")
+        if not separator:
+            raise BadInput("--label", f"{text!r} has no value", "Write it like team=payments")
+        labels[name] = value
+    return labels
 
 
 def _with_given(struct: S, **values: Any) -> S:

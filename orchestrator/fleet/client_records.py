@@ -31,3 +31,8 @@ def user_name() -> str:
     except (KeyError, OSError):
         # A container may run under an id that has no name.
         return f"uid {os.getuid()}"
+
+
+def current_owner() -> str:
+    """Return the owner for whom this process starts and finds jobs."""
+    return os.environ.get("CONVOY_OWNER") or user_name()

@@ -163,6 +163,8 @@ class Settings(BaseSettings):
         tuple[Annotated[int, Field(ge=1, le=65_535)], ...], NoDecode, _split_at(",")
     ] = ()
     """In a container: the ports that the host's loopback has under the same numbers. Boards use them."""
+    owner: str = ""
+    """The owner of the jobs that this user starts, and that commands without an id mean; empty: the login."""
     notify: str = Field("", repr=False)
     """A shell command that gets JSON on its standard input when a job ends or needs a person."""
     schema_registry: str = ""

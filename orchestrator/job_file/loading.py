@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, did_you_mean, parse
 from codeconvoy.orchestrator.job_file.model_checks import model_problems
+from codeconvoy.orchestrator.job_file.owner_checks import owner_problems
 from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
@@ -160,6 +161,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         partial(locate, spec.repository),
         partial(check_ref, spec.ref),
         *((partial(check_workspace, spec.workspace),) if spec.workspace else ()),
+        *((partial(check_workspace, spec.retry.workspace),) if spec.retry.workspace else ()),
         *((partial(check_branch, spec.branch),) if spec.branch else ()),
         partial(compile_globs, spec.files, "files"),
         partial(compile_globs, spec.exclude, "exclude"),
@@ -200,6 +202,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _test_command(spec.test_command)
     yield from service_problems(spec.services)
     yield from _hooks(spec, roles)
+    yield from owner_problems(spec)
 
 
 def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: str) -> None:

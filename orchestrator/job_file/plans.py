@@ -73,6 +73,8 @@ def planned_job(job: JobState) -> JobSpec:
         plans_goals=False,
         plan_only=False,
         retry=Retry(),
+        owner="" if job.spec.has_default_owner else job.spec.owner,
+        has_default_owner=False,
     )
 
 
@@ -91,7 +93,7 @@ def _without_defaults(value: Any) -> Any:
         return {
             field.name: _without_defaults(inner)
             for field in msgspec.structs.fields(value)
-            if (inner := getattr(value, field.name)) != field.default
+            if (inner := getattr(value, field.name)) != field.default and inner != {}
         }
     return list(map(_without_defaults, value)) if isinstance(value, tuple) else msgspec.to_builtins(value)
 

@@ -14,6 +14,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from typing_extensions import override
 
+from codeconvoy.orchestrator.service.owner_metrics import OwnerMetrics
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.events import Strategy
@@ -100,6 +101,7 @@ class JobMetrics(Collector, Observer[JobState]):
         outcomes = ("passed", "failed", "not_executed")
         self._checks = counter("checks", "Runs of jobs' own checks, by outcome", outcome=outcomes)
         self._rejections = counter("gate_rejections", "Proposals that a gate has sent back")
+        self._owners = OwnerMetrics()
         registry.register(self)
 
     # The observer -------------------------------------------------------------------------------
@@ -171,6 +173,7 @@ class JobMetrics(Collector, Observer[JobState]):
     def _count(self, before: JobState, after: JobState) -> None:
         if after is before:
             return
+        self._owners.count(before, after)
         for was, now in after.tasks.changed_since(before.tasks).values():
             is_new = was is None or was.status.is_open or (now and was.task.round != now.task.round)
             if now is not None and is_new and not now.status.is_open:
@@ -211,6 +214,7 @@ class JobMetrics(Collector, Observer[JobState]):
 
     def collect(self) -> Iterator[Metric]:
         """Yield the gauges of the open jobs. The status server calls this on its own thread."""
+        yield from self._owners.collect()
         jobs = [job for known in tuple(self._open.values()) for job in tuple(known.values())]
         statuses = Count(job.status for job in jobs)
         running = GaugeMetricFamily("convoy_jobs", "Jobs that have not ended, by status", labels=["status"])

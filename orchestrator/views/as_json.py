@@ -26,6 +26,8 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "ended": job.ended,
         "reason": job.reason,
         "goal": job.spec.goal if job.spec else "",
+        "owner": job.owner,
+        "labels": job.spec.labels if job.spec else {},
         "repository": job.spec.repository if job.spec else "",
         "workspace": job.spec.workspace if job.spec else "",
         "directory": job.spec.directory if job.spec else "",

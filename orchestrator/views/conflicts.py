@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.answers import Answer, AnswerKind
@@ -36,6 +37,7 @@ class OpenConflict:
     """The proposal's offset on `proposals`; -1 if it is unknown."""
     goal_id: str = ""
     """Empty if it belongs to no job."""
+    owner: str = ""
 
     @property
     def shown_id(self) -> str:
@@ -91,18 +93,20 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
         deadline=max(0, state.deadline),
         proposal=state.former.proposal if state.former else -1,
         goal_id=state.task.goal_id,
+        owner=job.owner,
     )
 
 
 def find_conflict(conflicts: Sequence[OpenConflict], wanted: str | None) -> OpenConflict:
-    """Return the conflict of a file, or of a goal or task by the start of its id; the only one for None.
+    """Return the conflict of a file, or of a goal or task by the start of its id; for None, the user's.
 
     Raises:
         BadInput: there is none, or there are several.
     """
     if wanted is None:
+        conflicts = [conflict for conflict in conflicts if conflict.owner in ("", current_owner())]
         if len(conflicts) != 1:
-            reason = f"{len(conflicts)} conflicts are open" if conflicts else "no conflict is open"
+            reason = f"{len(conflicts)} conflicts are open" if conflicts else "no conflict is open for you"
             raise BadInput("CONFLICT", reason, "`convoy conflicts list` shows files and tasks")
         return conflicts[0]
     chosen = [

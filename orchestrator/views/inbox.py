@@ -1,4 +1,4 @@
-"""The one result of each of the user's branches: its goals, and the command that comes next.
+"""The one result of each branch and owner: its goals, and the command that comes next.
 
 `convoy status`, `jobs`, `diff`, the review, the board and MCP all show this view.
 """
@@ -13,6 +13,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.as_json import goal_json
@@ -22,6 +23,7 @@ from codeconvoy.orchestrator.views.job_result import JobChanges, read_job_change
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
 from codeconvoy.orchestrator.views.left_work import has_work_left
 from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.result_goals import InboxGoal, WorkspaceResult, follow_goals
 from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.orchestrator.views.undone import UNDONE, undone_files
@@ -40,7 +42,7 @@ class BranchInbox:
     repository: str
     branch: str
     is_current: bool
-    """The branch is checked out where the user is, so commands without an id mean this result."""
+    """The result is the user's, for the branch that is checked out, so commands without an id mean it."""
     is_local: bool
     views: Sequence[JobView]
     """All jobs for the branch, oldest first."""
@@ -51,6 +53,9 @@ class BranchInbox:
     """False if the caller knows that no fleet works on open jobs."""
     needs_switch: bool = False
     """Another branch is checked out in the repository, so `convoy apply` would change that one."""
+    owner: str = ""
+    is_own: bool = True
+    """The result is the user's, or has no owner while the user has none for the branch."""
 
     @property
     def is_idle(self) -> bool:
@@ -208,6 +213,7 @@ def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
     return {
         "repository": inbox.repository,
         "branch": inbox.branch,
+        "owner": inbox.owner,
         "result_branch": inbox.result_branch,
         "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
         "problem": inbox.problem,
@@ -242,7 +248,8 @@ def goals_now(view: JobView, inbox: BranchInbox | None) -> list[GoalView]:
 
 def main_inbox(inboxes: Sequence[BranchInbox]) -> BranchInbox | None:
     """Return the result that a command without an id means: the current branch's, or else the latest."""
-    return next((inbox for inbox in inboxes if inbox.is_current), next(iter(inboxes), None))
+    own = [inbox for inbox in inboxes if inbox.is_own]
+    return next((inbox for inbox in own if inbox.is_current), next(iter(own), None))
 
 
 async def read_inboxes(
@@ -267,10 +274,17 @@ async def read_inboxes(
         view = await _read_view(fleet, job, workspace)
         by_branch.setdefault(repositories[spec.repository].branch_of(ref), []).append(view)
 
-    return [
-        await asyncio.to_thread(_assemble, branch, views[::-1], workspaces, current)
-        for branch, views in by_branch.items()
-    ]
+    bases = {name: workspace.view.base for name, workspace in workspaces.items()}
+    inboxes = []
+    for branch, views in by_branch.items():
+        owners = result_owners([view.job for view in views], bases)
+        meant = current_owner() if current_owner() in owners.values() else ""
+        for owner in dict.fromkeys(owners.values()):
+            owned = [view for view in reversed(views) if owners[view.job.job_id] == owner]
+            inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, current)
+            is_own = owner == meant
+            inboxes.append(replace(inbox, owner=owner, is_own=is_own, is_current=is_own and inbox.is_current))
+    return sorted(inboxes, key=lambda inbox: -inbox.job.submitted_at)
 
 
 def _assemble(

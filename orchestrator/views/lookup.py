@@ -6,7 +6,9 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -295,18 +297,21 @@ async def find_job_or_task(
 async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     """Return the jobs that a command without an id may mean, the latest first.
 
-    Those are the jobs for the branch that is checked out in the working directory, or else the latest job.
+    Those are the user's jobs for the branch of the working directory, or else their latest.
 
     Raises:
         BadInput: there is no job yet.
     """
     if not (jobs := await projection.jobs()):
         raise BadInput("job", "there is no job yet", _SEE_JOBS)
+    owner = current_owner()
+    if not (own := own_jobs(jobs, owner)):
+        raise BadInput("job", f"no job has the owner {owner!r}", JOB_ID_REMEDY)
     if len(jobs) == 1:
         return jobs
     from codeconvoy.orchestrator.views.user_branch import jobs_of_current_branch  # libgit2 is slow to load
 
-    return await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd()) or jobs[:1]
+    return own_jobs(await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd()), owner) or own[:1]
 
 
 async def find_job(projection: Jobs, wanted: str | None) -> JobState:

@@ -115,6 +115,8 @@ def _import_work(
         pull_request=None if spec.plan_only else spec.pull_request,
         follows_ref=step.job.switches.follows_ref,
         is_update=spec.retry.is_update,
+        may_adopt=spec.has_default_owner,
+        earlier_workspace=spec.retry.workspace,
     )
 
 

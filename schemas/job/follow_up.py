@@ -104,7 +104,10 @@ def with_free_choice(job: JobState, spec: JobSpec, jobs: Sequence[JobState] = ()
     works = (state.task.work for attempt in _attempts(job, jobs) for state in attempt.tasks.values())
     if not any(isinstance(work, ImportWork) and work.chooses_workspace for work in works):
         return spec
-    return replace(spec, workspace="", retry=replace(spec.retry, since=-1))
+    retry = replace(spec.retry, since=-1)
+    if job.spec is not None and job.imported is not None and not spec.owner:
+        retry = replace(retry, workspace=job.spec.workspace)
+    return replace(spec, workspace="", retry=retry)
 
 
 def _attempts(job: JobState, jobs: Sequence[JobState]) -> Iterator[JobState]:

@@ -451,6 +451,10 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return pause.reason if now < pause.until and not self.ended else ""
 
     @property
+    def owner(self) -> str:
+        return self.spec.owner if self.spec else ""
+
+    @property
     def refusal(self) -> Refusal | None:
         """The reason why the job could not begin."""
         return self.submissions.refusal

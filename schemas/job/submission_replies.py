@@ -33,7 +33,7 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
     """Return the refusal of a later submission, unless it repeats the one that created the job."""
     if fact.submission == job.submissions.first:
         return None
-    if job.spec is not None and complete(fact.spec) != _as_submitted(job, job.spec):
+    if job.spec is not None and not _is_same(complete(fact.spec), _as_submitted(job, job.spec)):
         if fact.spec.retry.follow_up:
             reason = f"job {job.job_id} continues the task already"
             return Refusal(field="task_id", reason=reason, remedy="Send the message to the task of that job")
@@ -45,6 +45,13 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
         reason = f"{MAX_WAITING} submissions under it wait for their answer"
         return Refusal(field="key", reason=reason, remedy="Wait for the answer to one of them")
     return None
+
+
+def _is_same(again: JobSpec, first: JobSpec) -> bool:
+    """Compare two jobs. An owner that a client has filled in is no difference: keys outlive logins."""
+    if again.has_default_owner:
+        again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
+    return again == first
 
 
 def _as_submitted(job: JobState, spec: JobSpec) -> JobSpec:

@@ -41,6 +41,7 @@ from codeconvoy.schemas.proposals import (
     Proposed,
     Unmerged,
     Void,
+    WorkspaceAdopted,
     WorkspaceOpened,
 )
 from codeconvoy.schemas.results import Checked, Found, Published, Reviewed, Tested
@@ -113,6 +114,8 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
     payload = record.payload
     if isinstance(payload, WorkspaceOpened):
         return _open(workspace, payload)
+    if isinstance(payload, WorkspaceAdopted):
+        return _adopt(workspace, payload.owner), Verdict()
     if isinstance(payload, GateRecord):
         return gate.on_record(workspace, payload, record.timestamp), Verdict()
     end = workspace.job(record.job_id)
@@ -647,9 +650,17 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         follows=opened.follows,
         gate=opened.gate,
         carried_by=opened.carried_by,
+        owner=opened.owner,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     return after, Verdict(None if base.missing else _answer(after, AnswerKind.LANDED, ""))
+
+
+def _adopt(workspace: Workspace, owner: str) -> Workspace:
+    base = workspace.base
+    if base is None or base.owner is not None or base.adopted_by:
+        return workspace
+    return msgspec.structs.replace(workspace, base=msgspec.structs.replace(base, adopted_by=owner))
 
 
 def _close(workspace: Workspace, job_id: str, close: Close, end: JobEnd) -> tuple[Workspace, Verdict]:

@@ -88,6 +88,10 @@ class Base(_State, frozen=True, kw_only=True):
     """The settings of the workspace's gate; None: it has no gate."""
     carried_by: str = ""
     """The job that has opened the workspace to carry the kept changes of `follows` into it."""
+    owner: str | None = None
+    """The owner of the job that opened the workspace. None: it is from before jobs had owners."""
+    adopted_by: str = ""
+    """The owner who has claimed such a workspace."""
 
 
 class QueueEntry(_State, frozen=True, kw_only=True):

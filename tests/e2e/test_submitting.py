@@ -134,6 +134,17 @@ def test_a_program_submits_a_job_and_waits_for_the_answer(
     assert f"repository: {tmp_path}/gone does not exist. Check the path" in refused.stderr
 
 
+def test_the_answer_names_a_role_without_a_worker_and_the_job_can_be_cancelled(fleet, job, tmp_path):
+    tasks = [{"role": "isort", "path": "src/a.py", "goal": "sort"}]
+    value = json.dumps({"repository": job["repository"], "tasks": tasks}).encode()
+    (answer,) = answered(fleet, write(fleet, ("default-roles", value)))
+    write(fleet, (None, json.dumps({"command": "cancel", "job_id": answer["job_id"], "by": "ci"}).encode()))
+    assert answer["roles"] == ["isort", "reviewer", "tester", "runner"]
+    assert [warning.split()[-1] for warning in answer["warnings"]] == ["reviewer", "tester"]
+    followed = run(fleet, [sys.executable, str(EXAMPLES / "follow.py"), answer["job_id"]], tmp_path)
+    assert followed.stdout.splitlines()[-1].startswith("cancelled cancelled by ci"), followed
+
+
 def test_whatever_is_submitted_is_answered(
     fleet: ProcessFleet, job: Mapping[str, Any], tmp_path: Path
 ) -> None:

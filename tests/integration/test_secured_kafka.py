@@ -14,14 +14,19 @@ import msgspec
 import pytest
 from confluent_kafka.admin import AclOperation  # type: ignore[attr-defined]
 
+from codeconvoy.orchestrator.actions.cancel import write_fact
+from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.admin.operations.rights import OPERATOR, Grant
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.commands import CancelCommand
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_facts import JobFinished, JobStatus, JobSubmitted
 from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet
 from tests.support.samples.git_repos import repository
 from tests.support.servers.secured_kafka import SecuredKafka, bindings_of, secured_kafka
 from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.job_world import spec
 
 pytestmark = [pytest.mark.jdk, pytest.mark.openssl]
 
@@ -95,6 +100,25 @@ def test_a_job_runs_with_the_rights_that_are_printed(
     assert audit.clean and not audit.dead_letters, audit.as_json()
     refused = [name for name, member in fleet.members.items() if "authorization failed" in member.log()]
     assert not refused, fleet.logs()
+
+
+@pytest.mark.parametrize("denied", [AclOperation.WRITE, AclOperation.ALL], ids=["write", "create"])
+def test_jobs_are_answered_though_the_updates_are_forbidden(kafka, fleet, denied):
+    kafka.grant(printed(fleet, "orchestrator", OPERATOR))
+    kafka.deny("orchestrator", f"{fleet.prefix}.submissions.updates", denied)
+    fleet.start("orchestrator", CONVOY_KAFKA_OPTIONS=options(kafka, "orchestrator"))
+
+    async def end_two_jobs(parts):
+        for job_id in ("first", "second"):
+            await write_fact(parts, job_id, JobSubmitted(spec=spec()), "")
+            await write_fact(parts, job_id, JobFinished(status=JobStatus.FAILED, reason=""), "")
+            with pytest.raises(BadInput, match="the job has ended"):
+                await send_command(parts, CancelCommand(job_id=job_id))
+
+    fleet.ask(end_two_jobs)
+    log = fleet.members["orchestrator"].log()
+    assert "updates for submitters" in log
+    assert "restarting" not in log
 
 
 def test_the_doctor_names_the_rights_that_are_missing(kafka: SecuredKafka, fleet: ProcessFleet) -> None:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, reply_marker
 from codeconvoy.orchestrator.actions.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.update import plan_update
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
@@ -143,13 +144,15 @@ class PullRequestWork:
 
 
 async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
-    """Return the workspace of a pull request, by its number or URL; None: that of the latest job with one.
+    """Return the workspace of a pull request, by its number or URL; None: the user's latest.
 
     Raises:
         BadInput: no job has opened it, or several repositories have that number.
     """
     workspaces: dict[str, str] = {}
     for job in await fleet.jobs().jobs():
+        if wanted is None and job.owner not in ("", current_owner()):
+            continue
         # `convoy publish` opens pull requests, too, so the workspace is asked.
         if job.spec is not None and job.change and job.spec.workspace not in workspaces.values():
             view = await fleet.workspaces().view(job.spec.workspace)
@@ -165,7 +168,7 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
     if len(workspaces) > 1:
         raise BadInput("PR", f"several have that number: {', '.join(workspaces)}", "Give its URL")
     if not workspaces:
-        which = "a pull request" if wanted is None else f"the pull request {wanted!r}"
+        which = "a pull request for you" if wanted is None else f"the pull request {wanted!r}"
         raise BadInput("PR", f"no job of this fleet has opened {which}", "`convoy run --pr` opens one")
     return next(iter(workspaces.values()))
 

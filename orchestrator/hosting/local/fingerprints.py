@@ -28,7 +28,7 @@ _DEFINITION, _ACCOUNT = _ROLE_PREFIXES = "definition of role ", "key or server o
 _IGNORED_VARIABLE = re.compile(
     r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|WINDOW(ID)?|STY|GPG_TTY|SSH_(TTY|CLIENT|CONNECTION)|XDG_SESSION_ID"
     r"|(TERM|TMUX|ITERM|KITTY|KONSOLE|WEZTERM|ALACRITTY|GNOME_TERMINAL|VSCODE|WT|ZELLIJ)(_\w+)?"
-    r"|CONVOY_(PARALLEL|DATA|NOTIFY|LINGER_SECONDS|BOARD_TOKEN)"
+    r"|CONVOY_(PARALLEL|DATA|NOTIFY|OWNER|LINGER_SECONDS|BOARD_TOKEN)"
 )
 """Variables that differ between two terminals of one user, or that only commands read."""
 _SERVICE_SETTINGS = {"kafka", "kafka_options", "redis", "prefix", "partitions", "schema_registry"}

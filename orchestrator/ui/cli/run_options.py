@@ -135,6 +135,14 @@ class RunOptions:
             rich_help_panel=Panel.START,
         ),
     ] = ""
+    owner: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", help="Whom the job is for. Default: you.", rich_help_panel=Panel.START),
+    ] = None
+    label: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME=VALUE", help="A label to find the job by.", rich_help_panel=Panel.START),
+    ] = None
     review: ReviewOption = None
     tester: TesterOption = None
     quorum: QuorumOption = None

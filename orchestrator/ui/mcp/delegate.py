@@ -70,8 +70,8 @@ class Delegate(AsyncClient):
                 self._directory, goals, options, settings.cache, notes.append, project=self._defaults.read()
             )
             spec = delegated_job(spec, budget, is_sandboxed=not settings.unsandboxed)
-            JobControl(settings, notes.append).preview(spec)
-            return spec, key_of_job(spec, open_source(spec.repository, "HEAD", settings.cache).commit)
+            submitted = JobControl(settings, notes.append).preview(spec).submitted  # it has the owner
+            return spec, key_of_job(submitted, open_source(spec.repository, "HEAD", settings.cache).commit)
 
         spec, key = await asyncio.to_thread(make)
         job_id = ids.job_id(key.encode(), 0, 0)

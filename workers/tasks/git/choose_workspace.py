@@ -1,8 +1,8 @@
-"""Chooses the workspace of a job that names none: the last one of its ref, or a new one.
+"""Chooses the workspace of a job that names none: its owner's last one for its ref, or a new one.
 
 The workspaces of a ref are numbered without gaps: NAME, NAME-2, NAME-3. Workers that choose at the same time
 therefore open the same next one, and the log decides whose base it gets. The kept changes of the last one
-are then carried into it.
+are then carried into it. If the last of these is somebody else's, an owner gets NAME-OWNER, NAME-OWNER-2.
 """
 
 import asyncio
@@ -14,7 +14,8 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job_spec import workspace_for
+from codeconvoy.schemas.job_spec import workspace_for, workspace_of_owner
+from codeconvoy.schemas.proposals import WorkspaceAdopted
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
@@ -25,6 +26,7 @@ from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.carry_plan import read_jobs
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, RefConflict, enter_workspace, open_workspace
 from codeconvoy.workers.tasks.git.kept_changes import KeptChanges
+from codeconvoy.workers.tasks.git.ownership import owned_by, owner_of, why_red, with_successors
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote, link_of
 from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
@@ -55,11 +57,20 @@ async def choose_workspace(
     if work.is_again and (stayed := await _stay(access, task, work, source, asked)) is not None:
         return stayed
     for _ in range(_TRIES):
-        known, name = await _workspaces_of_ref(access, task, source, asked, is_again=work.is_again)
+        known, name, owner = await _workspaces_of_owner(access, task, work, source, asked)
         last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
         if work.is_again and not _inherits(last, known, task.workspace):  # its work would be left behind
             return Entered(await access.view(task.workspace), "")
+        if last is not None and owner and owner_of(last, known) is None:
+            await access.record(access.writer.ownerless(last.name, "", WorkspaceAdopted(owner=owner)))
+            continue  # another owner may have been first
         reason = f"no earlier job has work pending on {work.branch or ref}"
+        if owner and name.startswith(workspace_of_owner(workspace_for(asked.repository, asked.ref), owner)):
+            reason = f"{owner} has no work pending on {work.branch or ref}"
+        is_stranger = not (owner or work.is_again or work.earlier_workspace)
+        if last is not None and is_stranger and (red := await why_red(access, last.name, work)):
+            reason = red
+            last = None
         carries = False
         if last is not None and remote is not None and (over := await remote.why_over(last)):
             reason = over
@@ -74,7 +85,7 @@ async def choose_workspace(
         taken = remote.branches if remote else ()
         branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
         base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "")
-        base = msgspec.structs.replace(base, carried_by=task.job_id if carries else "")
+        base = msgspec.structs.replace(base, carried_by=task.job_id if carries else "", owner=owner)
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
             kept = f", with the kept work of {last.base.branch}" if last and carries else ""
@@ -165,15 +176,15 @@ async def _continue(
         return conflict.reason
 
 
-async def _workspaces_of_ref(
-    access: WorkspaceAccess, task: Task, source: Source, asked: Base, *, is_again: bool
-) -> tuple[list[WorkspaceView], str]:
-    """Return the workspaces of the job's ref, the oldest first, and the name of the next one.
+async def _workspaces_of_owner(
+    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, asked: Base
+) -> tuple[list[WorkspaceView], str, str | None]:
+    """Return the workspaces that a job may continue, the oldest first, the next one's name, and their owner.
 
-    The first workspace is named after the ref as its job spelled it, such as `HEAD`.
+    The first workspace of a ref is named after the ref as its job spelled it, such as `HEAD`.
     """
     stem = workspace_for(asked.repository, asked.ref)
-    spelled = stem if is_again else task.workspace
+    spelled = stem if work.is_again else task.workspace
     spellings = dict.fromkeys((workspace_for(asked.repository, "HEAD"), spelled))
     known: list[WorkspaceView] = []
 
@@ -184,17 +195,33 @@ async def _workspaces_of_ref(
             known.append(view)
         return view is not None or await access.workspaces.is_forgotten(name)
 
+    async def first_unused(first: str) -> str:
+        names = _numbered(first, "-")
+        name = next(names)
+        while await is_used(name):
+            name = next(names)
+        return name
+
     unused = [name for name in spellings if name != stem and not await is_used(name)]
-    names = _numbered(stem, "-")
-    following = next(names)
-    while await is_used(following):
-        following = next(names)
-    return known, task.workspace if not known and task.workspace in unused else following
+    following = await first_unused(stem)
+    if not known and task.workspace in unused:
+        following = task.workspace
+    # A job without an owner stays with the result that it continues, which may have been adopted since.
+    origin = task.workspace if work.is_again else work.earlier_workspace
+    earlier = await access.workspaces.view(origin) if origin and not task.owner else None
+    owner = task.owner if earlier is None else owner_of(earlier, known)
+    if owner:
+        own_stem = workspace_of_owner(stem, owner)
+        is_taken = bool(known) and known[-1] not in owned_by(owner, known, may_adopt=work.may_adopt)
+        if (own_name := await first_unused(own_stem)) != own_stem or is_taken:
+            following = own_name
+    own = owned_by(owner or "", known, may_adopt=work.may_adopt)
+    return (own if owner else with_successors(origin, own) or own), following, owner
 
 
 def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:
     """Return the workspace that a job may continue. Earlier versions kept one for each spelling of a ref."""
-    if not any(view.base.follows for view in known):
+    if not any(view.base.follows or view.base.owner is not None for view in known):
         known = [view for view in known if view.name == spelled] or known
     return known[-1] if known else None
 

@@ -143,6 +143,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
             follows=base.follows,
             gate=base.gate,
             carried_by=base.carried_by,
+            owner=base.owner,
             files=part,
             part=number,
             parts=len(parts),
@@ -238,4 +239,7 @@ def _check_unused(source: Source, branch: str, tip: str | None, lineage: Lineage
         return
     which = "another" if trailers.workspace != lineage.workspace else "a forgotten"
     reason = f"{branch!a} holds the changes of {which} workspace {trailers.workspace!a}"
-    raise BadInput("branch", reason, "Choose another branch, or delete this one")
+    remedy = "Choose another branch, or delete this one"
+    if trailers.workspace != lineage.workspace:
+        remedy += ". To build on it, name that workspace"
+    raise BadInput("branch", reason, remedy)

@@ -151,6 +151,7 @@ async def _enter(
         prepare=work.prepare,
         directory=task.directory,
         gate=work.gate,
+        owner=task.owner,
     )
     if not work.is_again:
         await asyncio.to_thread(check_push, source, check_branch(asked.branch))

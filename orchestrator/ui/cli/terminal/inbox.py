@@ -83,12 +83,13 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
 
 def other_lines(inboxes: Sequence[BranchInbox], width: int) -> Iterator[Text]:
     """Yield one line for each of the other results that wait for something."""
-    pending = [inbox for inbox in inboxes if inbox.is_pending]
+    pending = sorted((inbox for inbox in inboxes if inbox.is_pending), key=lambda inbox: not inbox.is_own)
     has_many_repositories = len({inbox.repository for inbox in inboxes}) > 1
     for inbox in pending[:OTHERS_SHOWN]:
         repository = f"{inbox.repository.rstrip('/').rpartition('/')[2]}:" if has_many_repositories else ""
         name = fitted(one_line(repository + inbox.branch), width // 4).rstrip()
-        parts = (name, inbox.progress, inbox.next_command)
+        owner = "" if inbox.is_own else inbox.owner or "no owner"
+        parts = (name, owner, inbox.progress, inbox.next_command)
         yield named_row("also", " · ".join(filter(None, parts)))
     if (more := len(pending) - OTHERS_SHOWN) > 0:
         yield named_row("also", f"{counted(more, 'more result')}: convoy jobs")

@@ -4,12 +4,13 @@ import asyncio
 
 from prometheus_client import CollectorRegistry
 
+from codeconvoy.orchestrator.service import owner_metrics
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFinished, JobStatus
 from codeconvoy.schemas.job_spec import Budget, Pipeline
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
@@ -141,3 +142,18 @@ def test_the_problems_of_a_campaign_are_shown_while_it_runs() -> None:
     world.ends(JobStatus.CANCELLED)
     watched.store()
     assert watched("campaign_problems") == 0
+
+
+def test_an_owners_counters_start_at_zero_and_their_number_is_limited(monkeypatch):
+    monkeypatch.setattr(owner_metrics, "MAX_OWNERS", 1)
+    of = Watched(edits())
+    cost = Amounts(nano_usd=NANO // 2)
+    for owner in ("ann", "bob", "cy", ""):
+        world = edits(owner=owner)
+        world.say(CallBegun(call_id="c", task_id="", round=1, worst=cost), CallEnded(call_id="c", spent=cost))
+        world.say(JobFinished(status=JobStatus.FAILED, reason=""))
+        asyncio.run(of.metrics.stored({PARTITION: {JOB: (JobState(job_id=JOB), world.state)}}))
+    assert of("owner_jobs_total", owner="ann", status="failed") == 0
+    owners = ("ann", "bob", "(other)", "(none)")
+    assert [of("owner_jobs_total", owner=owner, status="failed") for owner in owners] == [1, None, 2, 1]
+    assert [of("owner_cost_usd_total", owner=owner) for owner in owners] == [0.5, None, 1, 0.5]

@@ -19,7 +19,7 @@ def owner_problems(spec: JobSpec) -> Iterator[BadInput]:
         yield BadInput("labels", f"{len(spec.labels)} are more than {MAX_LABELS}", "Use fewer")
     for name, value in spec.labels.items():
         if _LABEL_NAME.fullmatch(name):
-            yield from _text_problems(f"labels.{name}", value)
+            yield from _text_problems(f"labels[{name!r}]", value)
         else:
             remedy = "Use 1 to 63 letters, digits and . _ / -, a letter or digit first"
             yield BadInput("labels", f"{name[:MAX_CHARS]!r} is not a label's name", remedy)

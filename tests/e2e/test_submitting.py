@@ -31,7 +31,7 @@ def job(tmp_path: Path) -> dict[str, Any]:
     """The example's job, on a repository that is here."""
     repo = repository(tmp_path / "repo", {"src/a.py": b"import sys\nimport os\nprint(os, sys)\n"})
     example: dict[str, Any] = json.loads((EXAMPLES / "job.json").read_text())
-    return {**example, "repository": str(repo)}
+    return {**example, "repository": str(repo), "workspace": ""}
 
 
 def run(fleet: ProcessFleet, argv: Sequence[str], directory: Path) -> "subprocess.CompletedProcess[str]":

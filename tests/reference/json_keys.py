@@ -88,6 +88,8 @@ class Job(Shape):
     plan: list[PlannedTask] | None = "The tasks that the planner has made, if there is one."
     questions: list[OpenQuestion] = "The agents' questions that wait for `convoy answer`."
     decisions: list[Decision] = "The changes that wait for `convoy approve` or `convoy reject`."
+    owner: str = "Whom the job is for; empty if it has no owner."
+    labels: dict[str, str] = "The values of its labels, by name."
     retry_of: str = "The id of the job that this one continues, if any."
     rules: list[str] = "The rules that users have given to all agents."
     budget: Budget | None = "The job's limits."
@@ -469,6 +471,7 @@ class BranchResult(Shape):
 
     repository: str = "The path or URL of the repository."
     branch: str = "Your branch."
+    owner: str = "The owner of the result; empty if it has none."
     result_branch: str = "The branch that holds the result; empty until it is chosen."
     goals: list[ResultGoal] = "The goals that are pending, and the others of the latest workspace."
     problem: str = "Why the latest job has not succeeded, if none of its goals shows that."

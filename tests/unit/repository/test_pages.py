@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.service.submissions import MAX_KEY_BYTES, read_job
 from codeconvoy.schemas.commands import TaskCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_updates import JobUpdate
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.workers.agents.command_agent import ProgramAnswer
@@ -124,7 +125,8 @@ def test_roles_can_run(block: Block, tmp_path: Path, monkeypatch: pytest.MonkeyP
 @pytest.mark.parametrize("block", blocks("json"), ids=str)
 def test_json_has_the_fields_of_its_kind(block: Block) -> None:
     for line in block.text.splitlines():
-        msgspec.json.decode(line, type=TaskCommand if '"command"' in line else ANSWERS[block.page])
+        tagged = {'{"command"': TaskCommand, '{"event"': JobUpdate}.get(line.partition(":")[0])
+        msgspec.json.decode(line, type=tagged or ANSWERS[block.page])
 
 
 @pytest.mark.parametrize("block", blocks("python"), ids=str)

@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from itertools import islice
 
 from codeconvoy.schemas.job.publication import last_check
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
@@ -43,7 +42,7 @@ async def why_red(access: WorkspaceAccess, name: str, work: ImportWork) -> str:
     """Return why a stranger's job must not build on a workspace; empty if it may."""
     view = await access.view(name)
     branch = view.base.branch
-    if access.jobs is None or _has_passed(view):
+    if access.jobs is None or not (view.base.check or view.base.prepare) or _has_passed(view):
         return ""
     if view.base.check and view.base.gate is None and not work.check:
         # A running job may still land work that fails, and this job would publish it unchecked.
@@ -58,8 +57,7 @@ async def why_red(access: WorkspaceAccess, name: str, work: ImportWork) -> str:
             continue
         if (check := last_check(job)) is not None:
             return "" if check.passed else f"{branch} has work of job {job_id}, which has failed its check"
-        is_unverified = job.status is JobStatus.FAILED or (job.ended and job.spec.check)
-        if is_unverified and number > (view.gate.green or 0):
+        if job.ended and job.spec.check and number > (view.gate.green or 0):
             return f"{branch} has unchecked work of job {job_id}, which has ended as {job.status}"
     return ""
 

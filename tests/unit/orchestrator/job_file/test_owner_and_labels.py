@@ -31,8 +31,8 @@ JOB = {
         ({"owner": "(other)"}, "owner"),
         ({"labels": ["team"]}, "labels"),
         ({"labels": {"a=b": "c"}}, "labels"),
-        ({"labels": {"ticket": 7}}, "labels.ticket"),
-        ({"labels": {"team": "a" * 101}}, "labels.team"),
+        ({"labels": {"ticket": 7}}, "labels['ticket']"),
+        ({"labels": {"team": "a" * 101}}, "labels['team']"),
         ({"labels": dict.fromkeys("abcdefghijk", "")}, "labels"),
     ],
 )

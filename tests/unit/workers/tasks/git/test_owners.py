@@ -67,13 +67,14 @@ def end_with_check(jobs, job_id, *, passed):
         return job and next((one.task for one in job.tasks.values() if one.task.role == "runner"), None)
 
     task = jobs.wait(jobs.fleet.until(find_check))
-    result = Checked(passed=passed, executed=True, snapshot=task.after)
+    result = Checked(passed=passed, executed=True, exit_code=0 if passed else 1, snapshot=task.after)
     writer = jobs.fleet.writer("runner")
     answer = Proposed(snapshot=task.after, result=result)
     jobs.wait(writer.append(writer.of_round(task.workspace, job_id, task.task_id, task.round, answer)))
     return jobs.end_of(job_id)
 
 
+@pytest.mark.extended
 def test_owners_who_submit_together_get_one_result_each(repo, jobs):
     owners = {"a1": "ann", "b1": "Bob ü/..", "n1": "", "a2": "ann", "b2": "Bob ü/..", "n2": ""}
     ended = [jobs.end_of(one) for one in [jobs.submit(path, owner=owner) for path, owner in owners.items()]]
@@ -83,6 +84,7 @@ def test_owners_who_submit_together_get_one_result_each(repo, jobs):
     assert pending(repo, named) == ["a1", "a2", "c1"]
 
 
+@pytest.mark.extended
 def test_only_the_owners_work_is_carried_and_a_follow_up_inherits_the_owner(repo, jobs):
     jobs.run("a1", **ANN)
     first = jobs.end_of(jobs.submit("b1", labels={"team": "x"}, **BOB))
@@ -98,6 +100,7 @@ def test_naming_the_branch_of_another_owner_is_refused(jobs):
     assert "name that workspace" in jobs.fail("b1", branch="out", **BOB)
 
 
+@pytest.mark.extended
 def test_the_first_user_adopts_a_result_from_before_the_upgrade(repo, jobs, monkeypatch):
     with before_the_upgrade():
         old = jobs.end_of(jobs.submit("old"))

@@ -137,3 +137,31 @@ def test_init_writes_the_inputs_of_a_known_command_and_keeps_the_users_own(convo
     assert written("make deps") is None
     (web / "convoy.toml").write_text('prepare = "make deps"\nprepare_inputs = ["Makefile"]')
     assert written("make deps") == ["Makefile"]
+
+
+@pytest.mark.node
+def test_init_sets_up_the_projects_below_and_names_one_that_cannot_start(convoy, web):
+    scripts = {"api": b"seq 4000", "e2e": b"no-such-tool"}
+    commit(
+        web, {f"{name}/package.json": PACKAGE.replace(b"cat a.txt", test) for name, test in scripts.items()}
+    )
+    done = convoy("init", "--prepare", "")
+    assert tomllib.loads((web / "convoy.toml").read_text())["check"].keys() == {"node", "api"}
+    assert "Node with npm in e2e/ is not set up" in done.stderr
+    assert done.stderr.count("\n") < 400
+
+
+def test_a_red_check_names_the_tests_of_each_member_although_their_names_are_equal(convoy, web):
+    commit(web, {"report": b'<testsuite><testcase name="one"><failure/></testcase></testsuite>'})
+    check = "for name in a b; do mkdir $name; cp report $name/.convoy-junit.xml; done; false"
+    done = convoy("init", "--prepare", "", "--check", check, "--check-report", "**/.convoy-junit.xml")
+    assert "web/a/one" in done.stderr
+    assert "web/b/one" in done.stderr
+
+
+def test_init_refuses_a_check_that_lacks_a_declared_package_although_other_tests_pass(convoy, web):
+    passing = b"import unittest\nclass T(unittest.TestCase):\n    def test(self): pass"
+    commit(web, {"requirements.txt": b"shoplib", "test_a.py": b"import shoplib", "test_b.py": passing})
+    done = convoy("init", "--prepare", "", "--check", "python3 -m unittest")
+    assert "the tests lack 'shoplib'" in done.stderr
+    assert not (web / "convoy.toml").exists()

@@ -65,12 +65,12 @@ def command_for_some_tests(check: str, files: ProjectFiles) -> str:
 
 def default_inputs(command: str) -> tuple[str, ...]:
     """Return the globs of the manifests and lock files of a command that `convoy init` knows, or none."""
-    steps = [(r"cd [\w./-]+", ()), *gather(lambda ecosystem: ecosystem.prepare_steps.items())]
+    steps = [(r"cd (?:[\w./@+-]+|'[^']+')", ()), *gather(lambda ecosystem: ecosystem.prepare_steps.items())]
     globs: list[str] = []
     rest = f"{command.strip()} && "
     while rest:
         for step, inputs in steps:
-            if match := re.match(f"(?:{step}) && ", rest):
+            if match := re.match(rf"\(?(?:{step})\)? && ", rest):
                 globs, rest = [*globs, *inputs], rest[match.end() :]
                 break
         else:

@@ -137,6 +137,12 @@ class Ecosystem:
     detectors: tuple[Callable[[ProjectFiles], ProjectKind | None], ...] = ()
     manifests: tuple[str, ...] = ()
     """The names of the files that mark the root folder of a project."""
+    further_manifests: tuple[str, ...] = ()
+    """The names of other files for whose folders the `detectors` are asked."""
+    unsupported_manifests: tuple[str, ...] = ()
+    """Patterns for the names of the manifests that no detector reads."""
+    missing_packages: tuple[str, ...] = ()
+    """Patterns for the output of tests that lack a package. The group is the name that was not found."""
     import_lists: tuple[str, ...] = ()
     """Globs of the files that declare the packages which code imports by name."""
     prepare_steps: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -190,6 +196,8 @@ class Ecosystem:
     """Return the project's script that a command runs, and the separator before further arguments for it."""
     failed_tests: tuple[str, ...] = ()
     """Patterns for a line of output that reports a failed test. The group is its name."""
+    line_prefixes: tuple[str, ...] = ()
+    """Patterns for the label that a tool puts before each line of a workspace's member."""
     last_lines: tuple[str, ...] = ()
     """Patterns for the lines with which the tools end, whatever has failed."""
     settings_files: tuple[SettingsFile, ...] = ()

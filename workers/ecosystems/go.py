@@ -1,5 +1,8 @@
 """Go: modules, `go test`, gotestsum and the linters."""
 
+import posixpath
+import re
+
 from codeconvoy.workers.ecosystems.ecosystem import (
     RULES,
     BuildTool,
@@ -49,11 +52,18 @@ _STANDARD_LIBRARY = ToolchainBuild(
 def _detect(files: ProjectFiles) -> ProjectKind | None:
     if files.has("go.work"):  # ./... stops at the border of a module
         packages = "$(go list -m -f '{{.Path}}/...')"
-        return ProjectKind("Go", "go mod download", f"go test {packages}", _report_go(packages))
+        used = re.findall(
+            r'(?m)^\s*(?:use[ \t(]+)?"?([^\s"()]+)"?[ \t)]*(?://.*)?\r?$', files.text("go.work")
+        )
+        modules = {*map(posixpath.normpath, used)}
+        check = f"go test {packages}"
+        return ProjectKind(
+            "Go", "go mod download", check, _report_go(packages), language="Go", covered=modules
+        )
     if not files.has("go.mod"):
         return None
     prepare = "" if files.has("vendor/modules.txt") else "go mod download"
-    return ProjectKind("Go", prepare, "go test ./...", _report_go("./..."))
+    return ProjectKind("Go", prepare, "go test ./...", _report_go("./..."), language="Go")
 
 
 def _report_go(packages: str) -> Reporting:
@@ -74,6 +84,7 @@ def _read_go(settings: ToolSettings) -> None:
 GO = Ecosystem(
     detectors=(_detect,),
     manifests=("go.mod",),
+    further_manifests=("go.work",),
     prepare_steps={
         r"go mod download": ("go.mod", "go.sum", "go.work", "go.work.sum"),
     },

@@ -1,5 +1,6 @@
 """Java and Kotlin: Maven and Gradle."""
 
+import posixpath
 import re
 import shutil
 from collections.abc import Iterator
@@ -9,7 +10,13 @@ from xml.etree.ElementTree import Element, SubElement, fromstring, tostring
 
 from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Purpose, SettingsFile
 from codeconvoy.workers.ecosystems.mirrors import basic_login
-from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Reporting, joined_arguments
+from codeconvoy.workers.ecosystems.project import (
+    ProjectFiles,
+    ProjectKind,
+    Reporting,
+    is_below,
+    joined_arguments,
+)
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
 
 _GRADLE = r"(?:gradle|\./gradlew) --no-daemon"
@@ -18,6 +25,12 @@ _NO_TEST = (
     "-Dmaven.test.failure.ignore"
 )
 """Selects every class, and no method. A provider that can't select methods runs the tests, which may fail."""
+_GRADLE_SETTINGS = ("settings.gradle", "settings.gradle.kts")
+_NO_GRADLE_TEST = (
+    "echo 'allprojects { tasks.withType(Test).configureEach { filter { "
+    'excludeTestsMatching("*"); failOnNoMatchingTests = false } } }\' >/tmp/no-tests.gradle'
+)
+"""Writes an init script. `--test-dry-run` would need Gradle 8.3."""
 _MAVEN_INPUTS = ("pom.xml", ".mvn/")
 _COPIED = ("mirrors", "profiles", "activeProfiles", "pluginGroups")
 
@@ -30,18 +43,35 @@ def _detect_maven(files: ProjectFiles) -> ProjectKind | None:
     # dependency:go-offline misses the provider that Surefire downloads only when it finds a class of tests.
     # Cleaning leaves only downloads, so that the result can be reused with other sources.
     prepare = f"{maven} -B -q test {_NO_TEST} && {maven} -B -q clean"
-    return ProjectKind("Maven", prepare, check, _report_maven(check))
+    return ProjectKind("Maven", prepare, check, _report_maven(check), language="JVM", covered=_modules(files))
+
+
+def _modules(files: ProjectFiles) -> list[str]:
+    """Return the folders of a POM's modules, and of theirs."""
+    folders = [""]
+    for parent in folders:
+        pom = re.sub(r"(?s)<!--.*?-->", "", files.text(posixpath.join(parent, "pom.xml")))
+        for name in re.findall(r"<(?:module|subproject)>\s*([^<]*[^<\s])", pom):
+            folder = posixpath.normpath(posixpath.join(parent, name.removesuffix("/pom.xml")))
+            if folder not in folders:
+                folders.append(folder)
+    return folders[1:]
 
 
 def _detect_gradle(files: ProjectFiles) -> ProjectKind | None:
     if not files.has(*(f"{name}.gradle{kind}" for name in ("build", "settings") for kind in ("", ".kts"))):
         return None
     gradle = f"{'./gradlew' if files.has('gradlew') else 'gradle'} --no-daemon"
-    # The build cache holds the results of the tests that `prepare` has run, whatever other files they read.
+    # The build cache holds the results of earlier tests, whatever other files they have read.
     check = f"{gradle} --offline --no-build-cache test"
-    # Gradle downloads the tests' runtime only when it runs them. The second command lets them fail.
-    prepare = f"{gradle} test --continue || {gradle} testClasses && {gradle} clean && rm -rf .gradle"
-    return ProjectKind("Gradle", prepare, check, _report_gradle(check))
+    # Gradle downloads the tests' runtime only when their task runs. A rule on coverage may then fail.
+    download = f"{gradle} -I /tmp/no-tests.gradle test --continue || {gradle} testClasses"
+    prepare = f"{_NO_GRADLE_TEST} && {download} && {gradle} clean && rm -rf .gradle"
+    plugins = ("buildSrc", "build-logic")
+    apart = [folder for folder in files.folders_with(*_GRADLE_SETTINGS) if not folder.endswith(plugins)]
+    inner = files.folders_with("build.gradle", "build.gradle.kts", *_GRADLE_SETTINGS)
+    covered = [folder for folder in inner if not is_below(f"{folder}/", apart)]
+    return ProjectKind("Gradle", prepare, check, _report_gradle(check), language="JVM", covered=covered)
 
 
 def _report_maven(check: str) -> Reporting:
@@ -110,12 +140,15 @@ def server_login(server: Element) -> str:
 JVM = Ecosystem(
     detectors=(_detect_maven, _detect_gradle),
     manifests=("pom.xml", "build.gradle", "build.gradle.kts"),
+    further_manifests=_GRADLE_SETTINGS,
     prepare_steps={
         # These build in order to download. Without their last steps, they would leave outdated classes.
         rf"(mvn|\./mvnw) -B -q test {re.escape(_NO_TEST)} && \1 -B -q clean": _MAVEN_INPUTS,
         # An older `convoy init` has written this one.
         r"(mvn|\./mvnw) -B test -Dmaven\.test\.failure\.ignore && \1 -B clean": _MAVEN_INPUTS,
-        rf"{_GRADLE} test --continue \|\| {_GRADLE} testClasses && {_GRADLE} clean && rm -rf \.gradle": (
+        re.escape(_NO_GRADLE_TEST): (),
+        rf"{_GRADLE}(?: -I \S+)? test --continue \|\| "
+        rf"{_GRADLE} testClasses && {_GRADLE} clean && rm -rf \.gradle": (
             "*.gradle",
             "*.gradle.kts",
             "gradle.properties",

@@ -2,6 +2,7 @@
 
 import posixpath
 import re
+from dataclasses import replace
 
 from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Evasions, Purpose, SettingsFile
 from codeconvoy.workers.ecosystems.project import (
@@ -43,12 +44,14 @@ def _detect_cmake(files: ProjectFiles) -> ProjectKind | None:
     prepare = configure if _DOWNLOADS.search(text) else ""
     if prepare:
         configure += " -DFETCHCONTENT_FULLY_DISCONNECTED=ON"
+    inner = files.folders_with(_LISTS)
+    kind = ProjectKind("CMake", prepare, "", rank=Rank.BUILD_SYSTEM, language="CMake", covered=inner)
     if not _HAS_TESTS.search(text):
-        return ProjectKind("CMake", prepare, "", rank=Rank.BUILD_SYSTEM)
+        return kind
     build = f'cmake --build {folder} --parallel "$(nproc)"'
     check = f"{configure} && {build} && ctest --test-dir {folder} --output-on-failure --no-tests=error"
     reporting = Reporting(f"{check} --output-junit {REPORT_FILE}", f"{folder}/{REPORT_FILE}", "")
-    return ProjectKind("CMake", prepare, check, reporting, Rank.BUILD_SYSTEM)
+    return replace(kind, check=check, reporting=reporting)
 
 
 def _detect_make(files: ProjectFiles) -> ProjectKind | None:
@@ -56,7 +59,14 @@ def _detect_make(files: ProjectFiles) -> ProjectKind | None:
     targets = {target for rule in _RULE.findall(text) for target in rule.split()}
     test = next((name for name in ("test", "tests", "check") if name in targets), "")
     setup = next((name for name in ("deps", "dependencies", "install-deps") if name in targets), "")
-    return ProjectKind("Make", setup and f"make {setup}", f"make {test}", rank=Rank.WRAPPER) if test else None
+    if not test:
+        return None
+    prepare = setup and f"make {setup}"
+    words = set(re.findall(r"\w[\w./-]*\w", text))
+    called = words.intersection(files.folders_with(*_MAKEFILES))
+    return ProjectKind(
+        "Make", prepare, f"make {test}", rank=Rank.WRAPPER, language="Make", covered=called, script=text
+    )
 
 
 NATIVE = Ecosystem(

@@ -4,6 +4,10 @@ from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, RULES, Ecosystem, P
 
 OTHERS = Ecosystem(
     manifests=("composer.json", "Gemfile", "mix.exs"),
+    unsupported_manifests=(
+        r"composer\.json|Gemfile|mix\.exs|.*\.(?:[cf]sproj|cabal)|Package\.swift|pubspec\.yaml|deno\.jsonc?",
+        r"build\.(?:sbt|zig)|project\.clj|deps\.edn|dune-project|MODULE\.bazel|meson\.build|configure\.ac",
+    ),
     downloads=(".cache/composer", ".nuget/packages"),
     registries=("rubygems.org", "index.rubygems.org", "api.nuget.org"),
     queries=("/git-upload-pack",),  # the fetch of an index that is in git

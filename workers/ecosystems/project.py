@@ -1,16 +1,20 @@
 """The input and the result of detecting a project's kind."""
 
 import json
+import posixpath
 import tomllib
-from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
 from enum import IntEnum, auto
+from pathlib import PurePosixPath
 from typing import Any
 
 from codeconvoy.schemas.errors import BadInput
 
 REPORT_FILE = ".convoy-junit.xml"
 """A name for the report of a check that is never proposed, if an agent runs the check itself."""
+JVM_STYLE_REPORT_FILE = "TEST-convoy-junit.xml"
+"""Replaces that name if one glob must also match the reports of Maven or Gradle."""
 BUILD_FOLDER = ".convoy-build"
 """A name for the build folder of a check that is never proposed."""
 
@@ -48,6 +52,34 @@ class ProjectKind:
     """Empty if the project has no tests."""
     reporting: Reporting | None = None
     rank: Rank = Rank.LANGUAGE
+    language: str = ""
+    """Two kinds of one language in one folder would run the same tests."""
+    covered: Collection[str] = ()
+    """The folders below whose manifests of this language belong to this project."""
+    build: str = ""
+    """A command that can check a project without tests."""
+    script: str = ""
+    """The project's own commands that the check starts."""
+    parts: tuple["ProjectKind", ...] = ()
+    """Checks that can replace this one, which may not reach all members of a workspace."""
+    caveat: str = ""
+    """What the check may leave out, in a sentence for the user."""
+    member: str = ""
+    """The folder that such a part tests."""
+    with_all_packages: "ProjectKind | None" = None
+    """A variant that also installs the optional packages, for tests that turn out to need them."""
+
+    def after(self, build: str) -> "ProjectKind":
+        """Return the kind with a step before each command that runs tests."""
+
+        def extend(command: str) -> str:
+            return f"{build} && {command}" if build and command else command
+
+        reporting = self.reporting
+        if reporting is not None:
+            reporting = replace(reporting, check=extend(reporting.check), recheck=extend(reporting.recheck))
+        parts = tuple(part.after(build) for part in self.parts)
+        return replace(self, check=extend(self.check), reporting=reporting, parts=parts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +88,18 @@ class ProjectFiles:
 
     paths: Collection[str]
     read: Callable[[str], bytes]
+    is_installed: Callable[[str], bool] = lambda program: True
+    """Return whether the user has a program."""
+
+    def inside(self, folder: str) -> "ProjectFiles":
+        prefix = f"{folder}/" if folder else ""
+        paths = {path.removeprefix(prefix) for path in self.paths if path.startswith(prefix)}
+        return ProjectFiles(paths, lambda path: self.read(prefix + path), self.is_installed)
+
+    def folders_with(self, *names: str) -> list[str]:
+        """Return the folders below that have one of these files, each before those inside it."""
+        ends = tuple(f"/{name}" for name in names)
+        return sorted({posixpath.dirname(path) for path in self.paths if path.endswith(ends)})
 
     def has(self, *paths: str) -> bool:
         return any(path in self.paths for path in paths)
@@ -81,6 +125,20 @@ class ProjectFiles:
         for key in keys:
             value = value.get(key) if isinstance(value, dict) else None
         return value if isinstance(value, dict) else {}
+
+
+def is_below(path: str, folders: Iterable[str]) -> bool:
+    return any(path.startswith(f"{folder}/") for folder in folders)
+
+
+def strings(value: object) -> list[str]:
+    """Return the texts of a manifest's list, which may be absent or malformed."""
+    return [entry for entry in value if isinstance(entry, str)] if isinstance(value, list) else []
+
+
+def is_listed(folder: str, globs: object) -> bool:
+    """Return whether a manifest's list of members has a folder."""
+    return any(PurePosixPath("/", folder).match(f"/{posixpath.normpath(glob)}") for glob in strings(globs))
 
 
 def joined_arguments(separator: str) -> str:

@@ -1,5 +1,6 @@
 """Rust: Cargo, rustup, nextest and Clippy."""
 
+import posixpath
 import tomllib
 from collections.abc import Collection, Iterable
 
@@ -15,7 +16,14 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     SourceChanges,
     VersionManager,
 )
-from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Reporting
+from codeconvoy.workers.ecosystems.project import (
+    ProjectFiles,
+    ProjectKind,
+    Reporting,
+    is_below,
+    is_listed,
+    strings,
+)
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing, variable_name
 
 _CARGO_SOURCES = ("registry", "index", "local-registry", "directory")
@@ -27,7 +35,21 @@ def _detect(files: ProjectFiles) -> ProjectKind | None:
         return None
     workspace = files.table("Cargo.toml", "workspace")
     options = "--offline --workspace" if workspace and "default-members" not in workspace else "--offline"
-    return ProjectKind("Rust", "cargo fetch", f"cargo test {options}", _report_rust(files, options))
+    crates = [folder for folder in files.folders_with("Cargo.toml") if _is_tested(files, folder)]
+    reporting = _report_rust(files, options)
+    return ProjectKind(
+        "Rust", "cargo fetch", f"cargo test {options}", reporting, language="Rust", covered=crates
+    )
+
+
+def _is_tested(files: ProjectFiles, crate: str) -> bool:
+    """Return whether the check tests a crate below. Cargo refuses one that is neither member nor excluded."""
+    workspace = files.table("Cargo.toml", "workspace")
+    if "default-members" in workspace:
+        return is_listed(crate, workspace["default-members"])
+    excluded = map(posixpath.normpath, strings(workspace.get("exclude")))
+    is_apart = is_below(f"{crate}/", excluded) or "[workspace]" in files.text(f"{crate}/Cargo.toml")
+    return bool(workspace) and not is_apart
 
 
 def _report_rust(files: ProjectFiles, options: str) -> Reporting | None:

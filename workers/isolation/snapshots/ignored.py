@@ -11,7 +11,7 @@ import pygit2
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.ecosystems.catalog import gather
-from codeconvoy.workers.ecosystems.project import BUILD_FOLDER, REPORT_FILE
+from codeconvoy.workers.ecosystems.project import BUILD_FOLDER, JVM_STYLE_REPORT_FILE, REPORT_FILE
 from codeconvoy.workers.isolation.sandbox.places import place_for
 from codeconvoy.workers.isolation.snapshots.file_table import FileTable
 
@@ -25,6 +25,7 @@ _GENERATED = f"""{_OF_TOOLS}
 .aider.tags.cache*
 .DS_Store
 {REPORT_FILE}
+{JVM_STYLE_REPORT_FILE}
 {BUILD_FOLDER}/
 """
 """Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""

@@ -85,6 +85,12 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         earlier_failure="" if failed else max(outcome.earlier_failure for outcome in outcomes),
         junit=None,
     )
+    if not whole.timed_out and any(outcome.name_failed_tests() for outcome in failed.values()):
+        tests = (
+            outcome.name_failed_tests() or [str(ReportedTest.of_command(name))]
+            for name, outcome in failed.items()
+        )
+        whole = replace(whole, cause=describe_failed(sorted({test for names in tests for test in names})))
     if not report or whole.timed_out:
         return whole
     reports = [outcome.junit for outcome in outcomes if outcome.junit is not None]
@@ -92,8 +98,7 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         return replace(whole, junit=JunitReport(problem=problem))
     if reports:
         junit = combine([*reports, _failures_without_tests(failed)])
-        cause = describe_failed(sorted(map(str, junit.failed))) if junit.failed else whole.cause
-        return replace(whole, junit=junit, cause=cause)
+        return replace(whole, junit=junit)
     missing = JunitReport(problem=f"none of its commands wrote a report {report!r}")
     return replace(whole if failed else overrule(whole, missing.problem), junit=missing)
 

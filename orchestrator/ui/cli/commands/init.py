@@ -1,9 +1,9 @@
 """`convoy init`: detects a project's commands, tries them, and writes convoy.toml."""
 
-import asyncio
 import os
 import shutil
 from collections.abc import Mapping
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Annotated
 
@@ -32,26 +32,24 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     RecheckOption,
     UncommittedOption,
 )
-from codeconvoy.orchestrator.ui.cli.command_text import printed_log, readable
 from codeconvoy.orchestrator.ui.cli.common import stderr, stdout
 from codeconvoy.orchestrator.ui.cli.init_detection import with_services_and_hooks
+from codeconvoy.orchestrator.ui.cli.init_trial import SetupTrial
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.ecosystems.catalog import default_inputs, detect_kinds
-from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Reporting
+from codeconvoy.workers.ecosystems.catalog import default_inputs
+from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, detect_layout, join_commands
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.hooks.managers import manager_of
-from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
-from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
 
 DEFAULT_BUDGET = 20.0
 """The proposed budget of each job, in dollars."""
-_UNKNOWN = ProjectKind("", "", "")
+_NAMES_SHOWN = 20
 
 
 def init(
@@ -86,16 +84,12 @@ def init(
     agents = tuple(agent or [_choose_agent(settings, roles)])
     budget = _choose_budget(agents, budget, roles)
     tree = local_tree(settings, start.repository, start.ref)
-    detected = _UNKNOWN
+    projects: list[Project] = []
     if prepare is None or check is None:
-        detected = _detect(tree, start.directory, is_needed=prepare is None and check is None)
+        projects = _detect(tree, start.directory, is_needed=prepare is None and check is None)
     replaced = _read_replaced(path)
-    chosen = JobDefaults(prepare=detected.prepare, check=detected.check).overridden(
+    common = JobDefaults().overridden(
         agent=agents if len(agents) > 1 else agents[0],
-        prepare=prepare,
-        check=check,
-        check_report=check_report,
-        recheck=recheck,
         budget=budget,
         parallel=parallel,
         # No option could bring these back.
@@ -105,21 +99,26 @@ def init(
         hooks=replaced.hooks,
         fresh_check=replaced.fresh_check,
     )
-    kept = replaced.prepare_inputs if replaced.prepare == chosen.prepare else ()
-    chosen = chosen.overridden(prepare_inputs=kept or _choose_inputs(chosen.prepare, start.directory))
     trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
-    chosen = with_services_and_hooks(chosen, tree, start.directory, trial)
+    common = with_services_and_hooks(common, tree, start.directory, trial)
+    has_own_report = check is not None or check_report is not None
+    projects = [_with_usable_report(project, is_wanted=not has_own_report) for project in projects]
+
+    def defaults_for(detected: JoinedCommands) -> JobDefaults:
+        chosen = common.overridden(**asdict(detected))
+        chosen = chosen.overridden(prepare=prepare, check=check, check_report=check_report)
+        kept = replaced.prepare_inputs if replaced.prepare == chosen.prepare else ()
+        inputs = kept or _choose_inputs(chosen.prepare, start.directory)
+        return chosen.overridden(prepare_inputs=inputs, recheck=recheck if chosen.check_report else None)
+
+    chosen = defaults_for(join_commands(projects))
     if not chosen.check:
         stderr().print(
             "Warning: there is no check, so the work of agents is not tested. Set one with --check"
         )
-    without_report = chosen
-    if check is None and check_report is None and detected.reporting is not None:
-        without_report = chosen.overridden(recheck="")
-        chosen = _with_report(chosen, detected.reporting).overridden(recheck=recheck)
-    check_reporting(chosen.check, chosen.check_report, chosen.recheck, start.directory)
+    check_reporting(chosen.check, chosen.check_report, recheck or chosen.recheck, start.directory)
     if not no_preflight and (chosen.prepare or chosen.check or chosen.services or chosen.hooks):
-        chosen = _try_commands(settings, tree, start.directory, chosen, without_report)
+        chosen = SetupTrial(settings, tree, start.directory, defaults_for).run(projects)
     _write(path, render_defaults(chosen))
     stdout().print('Next: convoy run "your first goal" "your second goal"')
 
@@ -170,66 +169,33 @@ def _choose_budget(agents: tuple[str, ...], requested: float | None, roles: Mapp
     return budget
 
 
-def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> ProjectKind:
-    prefix = f"{directory}/" if directory else ""
-    paths = {path.removeprefix(prefix) for path in tree.files if path.startswith(prefix)}
-    kinds = detect_kinds(ProjectFiles(paths, lambda path: tree.contents.read(tree.files[prefix + path].blob)))
-    if not kinds and is_needed:
+def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> list[Project]:
+    files = ProjectFiles(
+        tree.files,
+        lambda path: tree.contents.read(tree.files[path].blob),
+        lambda name: bool(shutil.which(name)),
+    )
+    layout = detect_layout(files.inside(directory))
+    for project in layout.projects:
+        stderr().print(plain(f"Detected: {project}"))
+        if project.kind.caveat:
+            stderr().print(plain(f"Note: {project.kind.caveat}"))
+    for why, names in layout.left_out.items():
+        stderr().print(plain(f"Also found, and not set up: {first_names(names, _NAMES_SHOWN)} ({why})"))
+    if not layout.projects and is_needed:
         reason = "this folder has no committed manifest of Python, Node, Go, Rust, Maven, Gradle or CMake"
         reason += ", and no Makefile with a target `test`"
         raise BadInput("project", reason, "Run it in the project's folder, or give --prepare and --check")
-    if not kinds:
-        return _UNKNOWN
-    first, *others = kinds
-    stderr().print(f"Detected: {first.name}")
-    for kind in others:
-        commands = "; ".join(filter(None, (kind.prepare, kind.check)))
-        stderr().print(plain(f"Also found, and not set up: {kind.name} ({commands})"))
-    return first
+    return layout.projects
 
 
-def _with_report(chosen: JobDefaults, reporting: Reporting) -> JobDefaults:
-    if reporting.program and not shutil.which(reporting.program):
-        stderr().print(f"Note: the check writes no test report, since {reporting.program} is not installed")
-        return chosen
-    return chosen.overridden(
-        check=reporting.check, check_report=reporting.check_report, recheck=reporting.recheck
-    )
-
-
-def _try_commands(
-    settings: Settings, tree: SnapshotTree, directory: str, chosen: JobDefaults, fallback: JobDefaults
-) -> JobDefaults:
-    """Return the chosen defaults if their commands work, or the fallback if only their report does not."""
-    setup = CheckSetup(
-        check=chosen.check,
-        prepare=chosen.prepare,
-        prepare_inputs=chosen.prepare_inputs,
-        directory=directory,
-        check_report=chosen.check_report,
-        services=chosen.services,
-    )
-    commands = local_commands(settings, setup, printed_log())
-    result = asyncio.run(run_preflight(commands, tree, reuse=Reuse.NONE))
-    if chosen != fallback and REPORT_REMEDY in result.remedy:
-        stderr().print("Note: the check wrote no test report. Trying it without one")
-        return _try_commands(settings, tree, directory, fallback, fallback)
-    if not result.executed:
-        remedy = (
-            f"{result.remedy}. Other commands can be given with --prepare and --check; "
-            "--no-preflight writes the file without trying them"
-        )
-        raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
-    if manager_of(chosen.hooks).install:
-        stderr().print(
-            f"Installing the hooks of {chosen.hooks}. This downloads their tools, and may take minutes"
-        )
-    hooks = HookRunner(chosen.hooks, commands, CHECK_SECONDS)
-    result = asyncio.run(with_hook_trial(result, hooks, tree))
-    stderr().print(plain(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}"))
-    if result.remedy:
-        stderr().print(plain(f"{result.remedy}. `convoy shell` opens the same sandbox"))
-    return chosen
+def _with_usable_report(project: Project, *, is_wanted: bool) -> Project:
+    program = project.kind.reporting.program if project.kind.reporting else ""
+    if is_wanted and (not program or shutil.which(program)):
+        return project
+    if is_wanted:
+        stderr().print(plain(f"Note: {project} writes no test report, since {program} is not installed"))
+    return replace(project, kind=replace(project.kind, reporting=None, parts=()))
 
 
 def _write(path: Path, text: str) -> None:

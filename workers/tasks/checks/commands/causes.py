@@ -14,6 +14,7 @@ _MAX_LINE_CHARS = 1_000
 """The rest of a line is not searched, so that no pattern takes long."""
 
 _FAILED_TESTS = gather(lambda ecosystem: ecosystem.failed_tests)
+_PREFIX = re.compile(f"^(?:{'|'.join(gather(lambda ecosystem: ecosystem.line_prefixes))})")
 _SOURCE_ERRORS = (
     r"(?:\[ERROR\] |e: )?\S+\.\w+(?::\d+|:\[\d+,\d+\]|\(\d+,\d+\)).{0,12}\b(?i:error)\b",  # compilers, mypy
     r"\[ERROR\] \S+\.\w+:\[\d+,\d+\]|\S+\.go:\d+:\d+: |\S+\.py:\d+:\d+: [A-Z]+\d+ ",  # javac, Go, linters
@@ -115,7 +116,8 @@ def shorten(text: str, limit: int = MAX_CAUSE_CHARS) -> str:
 
 
 def _unmarked_lines(output: str) -> list[str]:
-    return [line.removeprefix("E ").lstrip() for line in plain_lines(output)]  # pytest marks errors so
+    lines = (_PREFIX.sub("", line) for line in plain_lines(output))
+    return [line.removeprefix("E ").lstrip() for line in lines]  # pytest marks errors so
 
 
 def _matches(patterns: Sequence[str], lines: Sequence[str]) -> Iterator[re.Match[str]]:

@@ -41,13 +41,16 @@ class ReportedTest:
     """The tool that wrote the report; empty if it needs no special treatment."""
     report: str = field(default="", compare=False)
     """The path of the report."""
+    project: str = ""
+    """The folder of its project, if the check has several. They may have tests of the same name."""
 
     @classmethod
     def of_command(cls, name: str) -> "ReportedTest":
         return cls("check", name, _COMMAND)
 
     def __str__(self) -> str:
-        return self.name if self.group in ("", self.name) else f"{self.group}::{self.name}"
+        name = self.name if self.group in ("", self.name) else f"{self.group}::{self.name}"
+        return f"{self.project}/{name}" if self.project else name
 
     @property
     def is_module(self) -> bool:
@@ -111,13 +114,13 @@ def combine(reports: Sequence[JunitReport]) -> JunitReport:
     )
 
 
-def parse_report(content: bytes, path: str = "") -> JunitReport:
+def parse_report(content: bytes, path: str = "", project: str = "") -> JunitReport:
     """Parse one file.
 
     Raises:
         InvalidReport: with the reason.
     """
-    return _parse(content, path).report()
+    return _parse(content, path, project).report()
 
 
 def parse_failures(content: bytes) -> list[FailedCase]:
@@ -129,8 +132,9 @@ def parse_failures(content: bytes) -> list[FailedCase]:
     return _parse(content, "").failures
 
 
-def _parse(content: bytes, path: str) -> "_Cases":
-    cases, parser = _Cases(path), expat.ParserCreate()
+def _parse(content: bytes, path: str, project: str = "") -> "_Cases":
+    cases = _Cases(path, project)
+    parser = expat.ParserCreate()
     parser.StartElementHandler, parser.EndElementHandler = cases.start, cases.end
     parser.CharacterDataHandler, parser.buffer_text = cases.take_text, True
     parser.StartDoctypeDeclHandler = _refuse_doctype
@@ -150,6 +154,7 @@ class _Cases:
     """Collects the test cases from the parser's events."""
 
     path: str
+    project: str
     failures: list[FailedCase] = field(default_factory=list)
     _ended: list[tuple[ReportedTest, _Result]] = field(default_factory=list)
     _open: list[str] = field(default_factory=list)
@@ -207,7 +212,7 @@ class _Cases:
             group = file
         elif not group and self._tool != "pytest":  # a Go package that does not build has no classname
             group = self._suite
-        return ReportedTest(group, name, self._tool, self.path)
+        return ReportedTest(group, name, self._tool, self.path, self.project)
 
 
 def _tool_of(tag: str, attributes: dict[str, str]) -> str:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.globs import is_literal, matches
+from codeconvoy.workers.ecosystems.project import JVM_STYLE_REPORT_FILE, REPORT_FILE
 from codeconvoy.workers.isolation.sandbox import reporter
 from codeconvoy.workers.isolation.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.isolation.sandbox.launcher.places import LIBRARY
@@ -60,10 +61,15 @@ class JunitFiles:
                     limits = f"{MAX_FILE_BYTES >> 20} MiB a file, or {MAX_BYTES >> 20} MiB in all"
                     return JunitReport(problem=f"its reports exceed {limits}, at {path!a}")
                 try:
-                    reports.append(parse_report(normalise(content), path))
+                    reports.append(parse_report(normalise(content), path, self._project_of(path)))
                 except InvalidReport as error:
                     return JunitReport(problem=f"its report {path!a} can't be read: {error}")
         return combine(reports)
+
+    def _project_of(self, path: str) -> str:
+        """Return the folder of a report that `convoy init` has set up. Others may differ in each run."""
+        folder, name = os.path.split(path)
+        return folder if "**" in self._glob and name in (REPORT_FILE, JVM_STYLE_REPORT_FILE) else ""
 
     def _find(self) -> Iterator[tuple[str, int]]:
         """Yield each matching regular file, with the time of its last write."""

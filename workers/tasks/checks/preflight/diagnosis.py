@@ -22,7 +22,7 @@ _UNKNOWN = (
     "CONVOY_SANDBOX_VARIABLES"
 )
 _IMPORT_LISTS = gather(lambda ecosystem: ecosystem.import_lists)
-_REQUIREMENT = re.compile(r"""(?m)(?:^[ \t]*|["'])([@\w][\w./-]*) *(?=["'<>=~!;\[\r]|$)""")
+_REQUIREMENT = re.compile(r"""(?m)(?:^[ \t]*(?:- )?|["'])([@\w][\w./-]*) *(?=["'<>=~!;\[\r]|$)""")
 
 
 @dataclass(frozen=True, slots=True)

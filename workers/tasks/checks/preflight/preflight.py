@@ -12,6 +12,7 @@ from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.causes import shorten
+from codeconvoy.workers.tasks.checks.commands.junit import ReportedTest
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import (
@@ -118,6 +119,9 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
         return red(executed=False, reason=reason, remedy=lack.remedy)
     reason = _describe_red(code, outcome.cause)
     if outcome.junit is not None and outcome.junit.failed:
+        for name in sorted(outcome.failed_commands):
+            if ReportedTest.of_command(name) in outcome.junit.failed:
+                reason += f"\nWarning: nothing is checked by {name} until it passes: it reports no test"
         return red(executed=True, reason=reason, remedy=diagnosis.remedy)
     why = problem or ("its report lists no failed test" if outcome.junit else "it has no check_report")
     if len(check_commands(setup.check)) > len(outcome.failed_commands) > 0:

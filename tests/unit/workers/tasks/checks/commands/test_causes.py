@@ -21,6 +21,8 @@ END = "\n# duration_ms 210.5\nnpm error Log: /home/x.log\nmake: *** [Makefile:2:
         ("not ok 1 - later # TODO\n    not ok 2 - adds\nok 3 - fine", "adds failed"),
         ("\x1b[31m✖ adds (1.2ms)\x1b[0m\n✖ failing tests:\n✖ adds (1.2ms)", "adds failed"),
         ("  ● Console\n  ● cart › adds\nTime: 1 s", "cart › adds failed"),
+        ("p/cart test:  FAIL  a.test.js > adds\nExit status 1", "a.test.js > adds failed"),
+        ("@shop/cart:test:   ● adds\n ERROR  run failed", "adds failed"),
         (" FAIL  a.test.js > cart > adds\n Duration  1s", "a.test.js > cart > adds failed"),
         ("--- FAIL: TestTotal (0.00s)\nFAIL\nFAIL\tshop\t0.1s", "TestTotal failed"),
         ("".join(f"test t{n} ... FAILED\n" for n in range(5)), "t0, t1, t2 and 2 more failed"),

@@ -1,0 +1,168 @@
+"""Tries the commands that `convoy init` proposes, and finds the projects that can't be set up."""
+
+import asyncio
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+import msgspec
+
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, render_defaults
+from codeconvoy.orchestrator.actions.project.local_commands import local_commands
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.command_text import abridged_log, readable
+from codeconvoy.orchestrator.ui.cli.common import stderr
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, join_commands
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.commands.outcome import OUTPUT_CHARS
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
+from codeconvoy.workers.tasks.checks.hooks.managers import manager_of
+from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
+from codeconvoy.workers.tasks.checks.preflight.diagnosis import declared_packages
+from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+
+_MISSING_PACKAGES = gather(lambda ecosystem: ecosystem.missing_packages)
+
+
+class _Attempt(NamedTuple):
+    projects: Sequence[Project]
+    defaults: JobDefaults
+    result: Checked
+
+
+@dataclass(frozen=True, slots=True)
+class SetupTrial:
+    """Runs preflights on one tree, each at most once."""
+
+    settings: Settings
+    tree: SnapshotTree
+    directory: str
+    defaults_for: Callable[[JoinedCommands], JobDefaults]
+    """Applies the user's options to the detected commands."""
+    _results: dict[str, Checked] = field(default_factory=dict)
+
+    def run(self, projects: Sequence[Project]) -> JobDefaults:
+        """Return the defaults for the projects whose commands work, and name the others.
+
+        Raises:
+            BadInput: the project at the top does not work, or none does.
+        """
+        attempt = self._try(projects)
+        warnings: list[str] = []
+        if len(projects) == 1:
+            attempt = self._try_alone(projects[0])
+        elif projects and _may_lack_something(attempt.result):
+            working, warnings = self._sort_out(projects)
+            if any(project.kind.check for project in working):
+                attempt = self._try(working)
+        _require_start(attempt.result)
+        chosen = attempt.defaults
+        if manager_of(chosen.hooks).install:
+            _print(
+                f"Installing the hooks of {chosen.hooks}. This downloads their tools, and may take minutes"
+            )
+        hooks = HookRunner(chosen.hooks, self._commands(chosen), CHECK_SECONDS)
+        result = asyncio.run(with_hook_trial(attempt.result, hooks, self.tree))
+        _print(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}")
+        if result.remedy:
+            _print(f"{result.remedy}. `convoy shell` opens the same sandbox")
+        for warning in warnings:
+            _print(warning)
+        return chosen
+
+    def _sort_out(self, projects: Sequence[Project]) -> tuple[list[Project], list[str]]:
+        """Return the projects that work alone, and a warning for each other one."""
+        working: list[Project] = []
+        warnings: list[str] = []
+        for project in projects:
+            _print(f"Trying {project} alone")
+            tried, _, result = self._try_alone(project)
+            if project is projects[0] and project.kind.check and not project.folder:
+                _require_start(result)
+            if result.executed:
+                working += tried
+            else:
+                cause = readable(result.reason).partition("\n")[0]
+                warnings.append(
+                    f"Warning: {project} is not set up, so nothing tests it: {cause}\n"
+                    f"{result.remedy}. Then run `convoy init --force`"
+                )
+        return working, warnings
+
+    def _try_alone(self, project: Project) -> _Attempt:
+        usual = self._try([project])
+        missing = _missing_packages(usual.result)
+        if not (missing and project.kind.with_all_packages):
+            return usual
+        _print("Note: the tests lack a package. Trying them with all packages that the project declares")
+        wider = self._try([replace(project, kind=project.kind.with_all_packages)])
+        return wider if wider.result.executed and _missing_packages(wider.result) != missing else usual
+
+    def _try(self, projects: Sequence[Project]) -> _Attempt:
+        chosen = self.defaults_for(join_commands(projects))
+        without_report = self.defaults_for(join_commands(projects, with_reports=False))
+        if REPORT_REMEDY in self._preflight(chosen).remedy and chosen != without_report:
+            chosen = without_report
+            if render_defaults(chosen) not in self._results:
+                _print("Note: the check wrote no test report. Trying it without one")
+        return _Attempt(projects, chosen, self._preflight(chosen))
+
+    def _preflight(self, chosen: JobDefaults) -> Checked:
+        key = render_defaults(chosen)
+        if key not in self._results:
+            result = asyncio.run(run_preflight(self._commands(chosen), self.tree, reuse=Reuse.NONE))
+            self._results[key] = self._requiring_packages(result)
+        return self._results[key]
+
+    def _requiring_packages(self, result: Checked) -> Checked:
+        """Refuse a check that lacks a declared package. A job accepts that, if other tests pass."""
+        tree = self.tree
+        declared = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
+        if not (result.executed and (lacking := _missing_packages(result) & declared)):
+            return result
+        reason = f"the tests lack {min(lacking)!r}, which the project declares"
+        return msgspec.structs.replace(
+            result, executed=False, reason=reason, remedy="Install it in `prepare`"
+        )
+
+    def _commands(self, chosen: JobDefaults) -> SnapshotCommands:
+        setup = CheckSetup(
+            check=chosen.check,
+            prepare=chosen.prepare,
+            prepare_inputs=chosen.prepare_inputs,
+            directory=self.directory,
+            check_report=chosen.check_report,
+            services=chosen.services,
+        )
+        return local_commands(self.settings, setup, abridged_log())
+
+
+def _may_lack_something(result: Checked) -> bool:
+    """Return whether some project may be set up wrongly. One's long output can hide the errors of another."""
+    is_long = result.is_red and len(result.detail) > OUTPUT_CHARS // 2
+    return not result.executed or is_long or bool(_missing_packages(result))
+
+
+def _missing_packages(result: Checked) -> set[str]:
+    output = "" if result.passed else result.detail
+    return {name for pattern in _MISSING_PACKAGES for name in re.findall(pattern, output)}
+
+
+def _require_start(result: Checked) -> None:
+    if not result.executed:
+        remedy = (
+            f"{result.remedy}. Other commands can be given with --prepare and --check; "
+            "--no-preflight writes the file without trying them"
+        )
+        raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
+
+
+def _print(text: str) -> None:
+    stderr().print(plain(text))

@@ -1,0 +1,160 @@
+"""The commands that `convoy init` joins for all projects of a repository."""
+
+import json
+
+import pytest
+
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.named_checks import MAX_COMMANDS, validate_named_checks
+from codeconvoy.workers.ecosystems.catalog import default_inputs
+from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.ecosystems.repository import detect_layout, join_commands
+
+TESTS = {"tests/test_a.py": ""}
+
+
+def package(test, **scripts):
+    return json.dumps({"workspaces": ["p/*"], "scripts": {"test": test, **scripts}})
+
+
+def layout(files, programs=()):
+    return detect_layout(ProjectFiles(files, lambda path: files[path].encode(), programs.__contains__))
+
+
+def commands(files, programs=(), **options):
+    return join_commands(layout(files, programs).projects, **options)
+
+
+def test_a_second_module_becomes_a_named_check():
+    joined = commands({"go.mod": "", "my web/go.mod": ""}, with_reports=False)
+    assert joined.check == {"go": "go test ./...", "my-web": "cd 'my web' && go test ./..."}
+    assert joined.prepare == "go mod download && (cd 'my web' && go mod download)"
+    assert matches(default_inputs(joined.prepare), "my web/go.sum")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"go.work": "use (\n\t./in // a\n\t// ./out\n)", "in/go.mod": "", "out/go.mod": ""},
+        {"Cargo.toml": "workspace.exclude = ['out']", "in/Cargo.toml": "", "out/Cargo.toml": ""},
+        {"Cargo.toml": "workspace.default-members = ['i*']", "in/Cargo.toml": "", "out/Cargo.toml": ""},
+        {"pom.xml": "<module>in</module><!-- <module>out</module> -->", "in/pom.xml": "", "out/pom.xml": ""},
+        {"settings.gradle": "", "in/build.gradle": "", "out/settings.gradle": "", "out/a/build.gradle": ""},
+        dict.fromkeys(("package.json", "p/in/package.json", "out/package.json"), package("jest")),
+        {"go.mod": "", "out/package.json": package("", build="tsc")},
+        {"setup.py": "", **TESTS, "in/requirements.txt": "", "out/setup.py": "", "out/test_b.py": ""},
+    ],
+)
+def test_only_what_the_outer_check_does_not_cover_is_a_project(files):
+    found = layout(files)
+    assert [project.folder for project in found.projects] == ["", "out"]
+    assert not found.left_out
+
+
+def test_pytest_leaves_out_the_tests_whose_packages_another_project_installs():
+    check = commands({"setup.py": "", **TESTS, "api/setup.py": "", "api/test_b.py": ""}).check
+    assert "--ignore=api" in check["python"]
+
+
+def test_what_is_not_set_up_is_named():
+    files = {"go.mod": "", "examples/a/go.mod": "", "b/package.json": "{", "c/Gemfile": "", "d/setup.py": ""}
+    names = {name for names in layout(files).left_out.values() for name in names}
+    assert names == {"Go in examples/a/", "b/package.json", "c/Gemfile", "Python with pip in d/"}
+
+
+def test_a_script_that_only_calls_the_projects_below_does_not_run_them_again():
+    files = {"Makefile": "test:\n\tcd api && go test", "api/go.mod": "", "api/a_test.go": ""}
+    assert commands(files).check_report == "api/.convoy-junit.xml"
+    assert commands({**files, "test.sh": ""}).check.keys() == {"make", "api"}
+
+
+def test_the_names_and_the_number_of_checks_are_valid():
+    found = layout({f"{number}/{'x' * 50}ü/go.mod": "" for number in range(MAX_COMMANDS + 1)})
+    check = join_commands(found.projects).check
+    validate_named_checks(check)
+    assert len(check) == MAX_COMMANDS
+    assert found.left_out
+
+
+def test_one_glob_matches_the_reports_of_maven_and_of_a_front_end():
+    joined = commands({"pom.xml": "", "web/package.json": package("vitest run")})
+    assert matches([joined.check_report], "target/surefire-reports/TEST-A.xml")
+    assert matches([joined.check_report], f"web/{joined.check['web'].rpartition('=')[2]}")
+
+
+@pytest.mark.parametrize(
+    ("tool", "files"),
+    [
+        ("hatch", {"pyproject.toml": "tool.hatch.envs.default.dependencies = ['pytest', 'six>=1']"}),
+        (
+            "hatch",
+            {"pyproject.toml": "", "hatch.toml": "envs.test.extra-dependencies = ['pytest', 'six>=1']"},
+        ),
+        ("pdm", {"pyproject.toml": "tool.pdm.dev-dependencies.test = ['six>=1']"}),
+        ("pipenv", {"Pipfile": "dev-packages.six = '>=1'"}),
+    ],
+)
+def test_declared_packages_are_installed_by_their_tool_or_else_by_pip(tool, files):
+    by_tool = commands(files | TESTS, [tool]).prepare
+    by_pip = commands(files | TESTS).prepare
+    assert by_tool.startswith(tool)
+    assert "'six>=1'" in by_pip
+    assert default_inputs(by_tool)
+    assert default_inputs(by_pip)
+
+
+def test_optional_packages_are_kept_for_tests_that_need_them():
+    files = {
+        "pyproject.toml": "project.optional-dependencies.xml = []",
+        "noxfile.py": "session.install('six')",
+    }
+    [project] = layout(files | TESTS).projects
+    assert project.kind.prepare.endswith("-e . pytest")
+    assert project.kind.with_all_packages.prepare.endswith("-e '.[xml]' six pytest")
+
+
+@pytest.mark.parametrize(
+    ("files", "build"),
+    [
+        ({"setup.py": "", "src/a.c": ""}, "--no-build-isolation"),
+        ({"pyproject.toml": "build-system.requires = ['maturin>=1,<2']", "uv.lock": ""}, "uv pip install"),
+        ({"package.json": package("vitest"), "binding.gyp": ""}, "node-gyp rebuild"),
+        ({"package.json": package("vitest", prepare="tsc")}, "npm run prepare"),
+    ],
+)
+def test_the_check_compiles_again_what_the_install_has_compiled(files, build):
+    joined = commands(files | TESTS)
+    assert build in joined.check.partition(" && ")[0]
+    assert build in joined.recheck
+    assert default_inputs(joined.prepare)
+
+
+MEMBERS = dict.fromkeys(("p/a/package.json", "p/b/package.json"), package("vitest run"))
+
+
+@pytest.mark.parametrize(
+    ("script", "lock", "passage"),
+    [
+        ("pnpm -r run test", "pnpm-lock.yaml", "bail=false pnpm run test --reporter"),
+        ("", "pnpm-lock.yaml", "bail=false pnpm --recursive --if-present run test --reporter"),
+        ("npm test --workspaces", "package-lock.json", "npm run test -- -- --reporter"),
+        ("", "package-lock.json", "--if-present -- --reporter"),
+    ],
+)
+def test_a_workspace_collects_the_reports_of_all_members(script, lock, passage):
+    joined = commands({"package.json": package(script), lock: "", **MEMBERS})
+    assert passage in joined.check
+    assert matches([joined.check_report], "p/b/.convoy-junit.xml")
+
+
+def test_members_with_different_runners_get_a_check_each_and_other_steps_stay():
+    top = {"package.json": package("yarn lint && yarn workspaces run test"), "yarn.lock": ""}
+    check = commands({**top, **MEMBERS, "p/b/package.json": package("mocha")}).check
+    assert "--reporter=junit" in check.pop("p-a")
+    assert check == {"node": "yarn lint", "p-b": "cd ./p/b && yarn run test"}
+
+
+def test_a_member_outside_the_test_paths_of_a_uv_workspace_gets_a_check():
+    top = "tool.uv.workspace.members = ['p/*']\ntool.pytest.ini_options.testpaths = ['p/a']"
+    members = {f"p/{name}/{file}": "" for name in "ab" for file in ("pyproject.toml", "test_it.py")}
+    assert commands({"pyproject.toml": top, **members}).check.keys() == {"python", "p-b"}

@@ -1,0 +1,267 @@
+"""Detects how a Node package or workspace is installed and tested."""
+
+import posixpath
+import re
+import shlex
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from codeconvoy.schemas.globs import matches
+from codeconvoy.workers.ecosystems.project import REPORT_FILE, ProjectFiles, ProjectKind, Rank, Reporting
+
+_PACKAGE = "package.json"
+_PNPM_WORKSPACE = "pnpm-workspace.yaml"
+_MARKERS = {
+    "pnpm": ("pnpm-lock.yaml", _PNPM_WORKSPACE),
+    "npm": ("package-lock.json", "npm-shrinkwrap.json"),
+    "yarn": ("yarn.lock", ".yarnrc.yml"),
+    "bun": ("bun.lock", "bun.lockb"),
+}
+_IN_EACH_MEMBER = {
+    "npm": "npm run {} --workspaces --if-present",
+    "pnpm": "pnpm --recursive --if-present run {}",
+    "bun": "bun run --filter '*' {}",
+    "yarn": "yarn workspaces foreach --all --topological-dev run {}",
+}
+_WATCHES = re.compile(r"\bvitest\b(?![^;&|]*\brun\b)|\b(?:react-scripts|react-app-rewired|craco|tsdx) test\b")
+"""Matches test runners that wait for edits for ever unless `CI` is set, also without a terminal."""
+_COMPILES = re.compile(r"(?<![\w-])(?:build|compile|tsc|tsup|tshy|babel|rollup|cmake-js|napi)(?![\w-])")
+_NODE_GYP = "npm exec -c 'node-gyp rebuild'"
+_RECURSION = re.compile(r" (?:-r|-F|--recursive|--filter|--?ws|(?:--)?workspaces)\b|\b(?:turbo|lerna|nx) ")
+_FLAGS = r"(?: (?!--(?:filter|scope|include|exclude|ignore|since|from|workspace=|projects)|-F)--?\w\S*)*"
+"""Matches options that select no members."""
+_TESTS_ALL_MEMBERS = re.compile(
+    rf"(?:p?npm|yarn workspaces(?: foreach)?|turbo|lerna){_FLAGS}(?: run)?{_FLAGS} test{_FLAGS}"
+)
+_KEEP_GOING = {
+    r"pnpm [^;|]* test": ("npm_config_bail=false pnpm_config_bail=false", ""),
+    r"npm (?!.* -- )(?:[^;|]* )?test(?: -\S+)*": ("", "--"),
+    r"yarn workspaces foreach(?!.* (?:--topological|-\w*t))[^;|]* test": ("", ""),
+    r"turbo (?:run )?test(?: --filter\S+)*": ("", "--continue --env-mode=loose --"),
+    r"lerna run test(?: --\w\S+)*": ("", "--no-bail --"),
+}
+"""The variables and options with which a command continues after a failure, and passes arguments on."""
+
+
+class _Reporter(NamedTuple):
+    """Makes a test runner write JUnit XML."""
+
+    variables: str
+    options: str
+    recheck: str | None
+    """The text before the arguments of a recheck; None if the report does not name them."""
+
+
+_VITEST = _Reporter("", f"--reporter=default --reporter=junit --outputFile.junit={REPORT_FILE}", "")
+_JEST = _Reporter(
+    # By default, jest-junit names no files, and leaves out those that can't be loaded.
+    f"JEST_JUNIT_OUTPUT_FILE={REPORT_FILE} JEST_JUNIT_ADD_FILE_ATTRIBUTE=true "
+    "JEST_JUNIT_REPORT_TEST_SUITE_ERRORS=true",
+    "--reporters=default --reporters=jest-junit",
+    " --runTestsByPath",
+)
+_NODE_TEST = _Reporter(
+    # Node ignores options after the name of a file.
+    "NODE_OPTIONS='--test-reporter=spec --test-reporter-destination=stdout "
+    f"--test-reporter=junit --test-reporter-destination={REPORT_FILE}'",
+    "",
+    None,
+)
+
+
+def detect_node(files: ProjectFiles) -> ProjectKind | None:
+    if not files.has(_PACKAGE, _PNPM_WORKSPACE):
+        return None
+    declared = str(files.table(_PACKAGE).get("packageManager", "")).partition("@")[0]
+    marked = [manager for manager, names in _MARKERS.items() if files.has(*names)]
+    manager = declared if declared in _MARKERS else next(iter(marked), "npm")
+    prepare = f"{manager} install"
+    if manager == "npm":
+        prepare = "npm ci" if "npm" in marked else "npm install --no-package-lock"
+    members = _members(files)
+    name = f"Node workspace with {manager}" if members else f"Node with {manager}"
+    prefix = "CI=true " if _has_watching_tests(files, members) else ""
+    check = _run(files, manager, members, "test", prefix)
+    script = _script(files, _PACKAGE, "test")
+    build = _run(files, manager, members, "build")
+    kind = ProjectKind(
+        name,
+        prepare,
+        check,
+        _report_node(check, manager, _reporter(files, _PACKAGE)),
+        Rank.TOOLING,
+        language="Node",
+        covered=[*map(posixpath.dirname, members)],
+        build=build,
+        script=script,
+    )
+    if members and (not script or _RECURSION.search(script)):
+        kind = _with_member_reports(kind, files, manager, prefix)
+    selects_members = script and not _TESTS_ALL_MEMBERS.search(script)
+    if selects_members and any(_script(files, path, "test") for path in members):
+        kind = replace(kind, caveat=f"the check tests only the members that `{script}` reaches")
+    builds = [_rebuild(files, manager, path) for path in (*_dependencies_first(members), _PACKAGE)]
+    if _needs_build(files, members):
+        builds = [*(step for step in builds if _NODE_GYP in step), build]
+    return kind.after(" && ".join(filter(None, builds)))
+
+
+def _rebuild(files: ProjectFiles, manager: str, manifest: str) -> str:
+    """Return the command that repeats what a package compiles when it is installed; empty if nothing."""
+    folder = posixpath.dirname(manifest)
+    before_tests = " ".join(_script(files, manifest, name) for name in ("pretest", "test"))
+    steps = []
+    if files.has(posixpath.join(folder, "binding.gyp")) and "node-gyp" not in before_tests:
+        steps.append(_NODE_GYP)
+    for name in ("install", "postinstall", "prepare"):
+        if (compiler := _COMPILES.search(_script(files, manifest, name))) and not re.search(
+            rf"\b{compiler[0]}\b(?! --noEmit)", before_tests
+        ):
+            steps.append(f"{manager} run {name}")
+    command = " && ".join(steps)
+    return f"(cd {shlex.quote(f'./{folder}')} && {command})" if folder and command else command
+
+
+def _with_member_reports(kind: ProjectKind, files: ProjectFiles, manager: str, prefix: str) -> ProjectKind:
+    """Return commands that test every member although one fails, and collect their reports."""
+    reporters = {path: _reporter(files, path) for path in _members(files) if _script(files, path, "test")}
+    steps = [step.strip() for step in kind.script.split("&&") if step.strip()]
+    last = steps[-1] if steps else kind.check.removeprefix(prefix)
+    common = next(iter(reporters.values())) if len({*reporters.values()}) == 1 else None
+    for pattern, (variables, options) in _KEEP_GOING.items():
+        # The project's own command is preferred, since it also finds the members that are added later.
+        if common and re.fullmatch(pattern, last) and _RECURSION.search(last):
+            separator = "--" if steps and manager == "npm" else ""
+            words = (variables, common.variables, kind.check, separator, options, common.options)
+            return replace(kind, reporting=Reporting(" ".join(filter(None, words)), f"**/{REPORT_FILE}", ""))
+    others = [step for step in steps if not _TESTS_ALL_MEMBERS.fullmatch(step)]
+    others += (f"{manager} run {name}" for name in ("pretest", "posttest") if _script(files, _PACKAGE, name))
+    if not all(re.fullmatch(rf"{manager} (?!.*\btest\b)[\w :-]+", step) for step in others):
+        return kind
+    builds = [step for step in others if _COMPILES.search(step) or step.endswith("pretest")]
+    parts = [ProjectKind(kind.name, "", step) for step in others if step not in builds]
+    run = f"{prefix}{manager} run test"
+    for path, reporter in reporters.items():
+        folder = posixpath.dirname(path)
+        reporting = _report_node(run, manager, reporter)
+        if reporting is not None:
+            reporting = replace(reporting, check_report=f"**/{REPORT_FILE}")
+        part = ProjectKind(kind.name, "", run, reporting, member=folder)
+        parts.append(part.after(" && ".join((*builds, f"cd {shlex.quote(f'./{folder}')}"))))
+    caveat = "the check may list the members. After adding one, run `convoy init --force`"
+    return replace(kind, parts=tuple(parts), caveat=caveat) if reporters else kind
+
+
+def _has_watching_tests(files: ProjectFiles, members: Mapping[str, Mapping[str, Any]]) -> bool:
+    """Return whether a script `test`, or one that it names, starts a test runner in watch mode."""
+    manifests = (_PACKAGE, *members)
+    words = {"test", *(word for path in manifests for word in _script(files, path, "test").split())}
+    return any(_WATCHES.search(_script(files, path, name)) for path in manifests for name in words)
+
+
+def _script(files: ProjectFiles, manifest: str, name: str) -> str:
+    script = str(files.table(manifest, "scripts").get(name, ""))
+    return "" if "no test specified" in script else script  # the placeholder of `npm init`
+
+
+def script_of(command: str, files: ProjectFiles) -> tuple[str, str] | None:
+    match = re.fullmatch(r"(npm|pnpm|yarn) (?:run )?test( -- .*)?", command)
+    if match is None or (match[2] and match[1] != "npm"):
+        return None
+    script = _script(files, _PACKAGE, "test") + (match[2] or "").removeprefix(" --")
+    return script, " --" if match[1] == "npm" and not match[2] else ""
+
+
+def _members(files: ProjectFiles) -> dict[str, Mapping[str, Any]]:
+    declared = files.table(_PNPM_WORKSPACE).get("packages") or files.table(_PACKAGE).get("workspaces")
+    if isinstance(declared, dict):
+        declared = declared.get("packages")
+    wanted: list[str] = []
+    unwanted = ["**/node_modules/**"]
+    for glob in map(str, declared if isinstance(declared, list) else ()):
+        path = "/" + posixpath.normpath(f"{glob.removeprefix('!')}/{_PACKAGE}")
+        (unwanted if glob.startswith("!") else wanted).append(path)
+    return {
+        path: files.table(path)
+        for path in sorted(files.paths)
+        if path.endswith(f"/{_PACKAGE}") and matches(wanted, path) and not matches(unwanted, path)
+    }
+
+
+def _run(
+    files: ProjectFiles, manager: str, members: Mapping[str, Mapping[str, Any]], script: str, prefix: str = ""
+) -> str:
+    """Return the command for a script of the project, or else of its members; empty if none has it."""
+    if _script(files, _PACKAGE, script):
+        return f"{prefix}{manager} run {script}"
+    having = [path for path in members if _script(files, path, script)]
+    has_placeholder = any(script in files.table(path, "scripts") for path in members.keys() - having)
+    is_old_yarn = manager == "yarn" and not _is_yarn_4(files)
+    if having and not has_placeholder and not is_old_yarn:
+        return prefix + _IN_EACH_MEMBER[manager].format(script)
+    # Yarn 1 fails for a member without the script, and Yarn 2 and 3 need a plugin.
+    folders = (
+        shlex.quote(f"./{posixpath.dirname(path)}") for path in _dependencies_first(members) if path in having
+    )
+    return " && ".join(f"(cd {folder} && {prefix}{manager} run {script})" for folder in folders)
+
+
+def _is_yarn_4(files: ProjectFiles) -> bool:
+    major = str(files.table(_PACKAGE).get("packageManager", "")).partition("@")[2].partition(".")[0]
+    return major.isdecimal() and major not in ("0", "1", "2", "3")
+
+
+def _used_by(members: Mapping[str, Mapping[str, Any]], path: str) -> list[str]:
+    tables = (members[path].get(key) for key in ("dependencies", "devDependencies"))
+    names = {name for table in tables if isinstance(table, dict) for name in table}
+    return [other for other, manifest in members.items() if str(manifest.get("name")) in names]
+
+
+def _dependencies_first(members: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    waiting = {path: set(_used_by(members, path)) for path in members}
+    ordered: list[str] = []
+    while waiting:
+        # In a cycle, any member is as good as another.
+        path = next(
+            (member for member, used in waiting.items() if not used & waiting.keys()), next(iter(waiting))
+        )
+        ordered.append(path)
+        del waiting[path]
+    return ordered
+
+
+def _needs_build(files: ProjectFiles, members: Mapping[str, Mapping[str, Any]]) -> bool:
+    """Return whether a member imports another one whose entry point is not committed."""
+    for path in {used for member in members for used in _used_by(members, member)}:
+        entry = members[path].get("exports") or members[path].get("main")
+        while isinstance(entry, dict):
+            entry = entry.get(".") or next(iter(entry.values()), None)
+        if isinstance(entry, str) and _script(files, path, "build"):
+            target = posixpath.normpath(posixpath.join(posixpath.dirname(path), entry))
+            if not files.has(target, f"{target}.js", f"{target}/index.js"):
+                return True
+    return False
+
+
+def _reporter(files: ProjectFiles, manifest: str) -> _Reporter | None:
+    """Return the reporter for the runner that a package's test script ends in."""
+    last = re.split(r"[;&|]", _script(files, manifest, "test"))[-1].split()
+    tables = (
+        files.table(path, key) for path in (_PACKAGE, manifest) for key in ("devDependencies", "dependencies")
+    )
+    if "vitest" in last:
+        return _VITEST
+    if "jest" in last and any("jest-junit" in table for table in tables):
+        return _JEST
+    # The names in Node's report lack their files, so it serves only to keep a workspace's members apart.
+    is_node = "--test" in last and not any(word.startswith("--test-reporter") for word in last)
+    return _NODE_TEST if is_node and manifest != _PACKAGE else None
+
+
+def _report_node(check: str, manager: str, reporter: _Reporter | None) -> Reporting | None:
+    if reporter is None:
+        return None
+    separator = "--" if manager == "npm" and reporter.options else ""
+    command = " ".join(filter(None, (reporter.variables, check, separator, reporter.options)))
+    return Reporting(command, REPORT_FILE, "" if reporter.recheck is None else command + reporter.recheck)

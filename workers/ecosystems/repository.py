@@ -1,0 +1,183 @@
+"""Finds all projects of a repository, and joins their commands into one `prepare` and one check."""
+
+import posixpath
+import re
+import shlex
+from collections.abc import Container, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import count
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import literal_glob
+from codeconvoy.schemas.named_checks import MAX_COMMANDS, ProjectCheck
+from codeconvoy.workers.ecosystems.catalog import detect_kinds, gather
+from codeconvoy.workers.ecosystems.project import (
+    JVM_STYLE_REPORT_FILE,
+    REPORT_FILE,
+    ProjectFiles,
+    ProjectKind,
+    Rank,
+    is_below,
+)
+
+_MANIFESTS = gather(lambda ecosystem: (*ecosystem.manifests, *ecosystem.further_manifests))
+_UNSUPPORTED = re.compile("|".join(gather(lambda ecosystem: ecosystem.unsupported_manifests)))
+_ASIDE = re.compile(
+    r"(?:^|/)(?:[._][^/]*|[^/]*\{\{[^/]*|examples?|samples?|demos?|playgrounds?|templates?|docs?|fuzz"
+    r"|bench(?:es|marks?)?|tests?|test[-_]?data|[\w-]*fixtures?|src/it|src/main/resources"
+    r"|vendor(?:ed)?|third[-_]?party|external|node_modules)(?:/|$)",
+    re.IGNORECASE,
+)
+_ASIDE_REASON = "it looks like an example, documentation, test data or a copy of another project"
+_JVM_REPORTS = "/TEST-*.xml"
+_NAME_CHARS = 36
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """A kind of project in a folder, which is empty for the top."""
+
+    folder: str
+    kind: ProjectKind
+
+    def __str__(self) -> str:
+        return f"{self.kind.name} in {self.folder}/" if self.folder else self.kind.name
+
+    def from_top(self, command: str) -> str:
+        folder = f"./{self.folder}" if self.folder.startswith("-") else self.folder
+        return f"cd {shlex.quote(folder)} && {command}" if folder else command
+
+    def covers(self, other: "Project") -> bool:
+        folders = (posixpath.join(self.folder, member) for member in self.kind.covered)
+        return self.kind.language == other.kind.language and other.folder in folders
+
+
+@dataclass(slots=True)
+class Layout:
+    """The projects of a repository, the outer ones first."""
+
+    projects: list[Project] = field(default_factory=list)
+    left_out: dict[str, list[str]] = field(default_factory=dict)
+    """The names of those that are not set up, by the reason."""
+
+    def leave_out(self, project: Project | str, reason: str) -> None:
+        self.left_out.setdefault(reason, []).append(str(project))
+
+
+@dataclass(frozen=True, slots=True)
+class JoinedCommands:
+    """The job fields that install and test some projects."""
+
+    prepare: str
+    check: ProjectCheck
+    check_report: str = ""
+    recheck: str = ""
+
+
+def detect_layout(files: ProjectFiles) -> Layout:
+    """Return the projects to set up, and the others.
+
+    Raises:
+        BadInput: a manifest at the top does not parse.
+    """
+    layout = Layout()
+    seen: list[Project] = []
+    submodules = re.findall(r"(?m)^\s*path\s*=\s*(.*\S)", files.text(".gitmodules"))
+    for folder in ("", *files.folders_with(*_MANIFESTS)):
+        is_aside = bool(_ASIDE.search(folder)) or is_below(f"{folder}/", submodules)
+        try:
+            kinds = detect_kinds(files.inside(folder))
+        except BadInput as error:
+            if not folder:
+                raise
+            layout.leave_out(f"{folder}/{error.field}", _ASIDE_REASON if is_aside else "it does not parse")
+            continue
+        for kind in kinds:
+            project = Project(folder, replace(kind, check=kind.check or kind.build) if folder else kind)
+            if any(outer.covers(project) for outer in seen):
+                continue
+            seen.append(project)
+            if reason := _ASIDE_REASON if is_aside else _why_left_out(project, layout.projects):
+                layout.leave_out(project, reason)
+            else:
+                layout.projects.append(project)
+    for path in sorted(files.paths):
+        if _UNSUPPORTED.fullmatch(posixpath.basename(path)):
+            layout.leave_out(path, "its commands are not known")
+    if layout.projects and _only_delegates(top := layout.projects[0], layout.projects[1:], files):
+        layout.leave_out(f"`{top.kind.check}`", "the projects below have checks of their own")
+        layout.projects[0] = Project("", replace(top.kind, check="", reporting=None))
+    return layout
+
+
+def _why_left_out(project: Project, chosen: Sequence[Project]) -> str:
+    kind = project.kind
+    if not kind.check and (chosen or project.folder):
+        return "no tests were found"
+    for other in (other for other in chosen if other.folder == project.folder):
+        is_generic = kind.rank in (Rank.BUILD_SYSTEM, Rank.WRAPPER)
+        if is_generic or other.kind.language == kind.language:
+            return f"{other.kind.name} tests that folder"
+    return f"a check has at most {MAX_COMMANDS} commands" if len(chosen) == MAX_COMMANDS else ""
+
+
+def _only_delegates(top: Project, others: Sequence[Project], files: ProjectFiles) -> bool:
+    """Return whether the top's script calls the projects below, which have all the tests."""
+    folders = [other.folder for other in others if other.folder]
+    if top.folder or not {*folders} & {*re.findall(r"\w[\w./-]*\w", top.kind.script)}:
+        return False
+    own = (path for path in files.paths if not (path.startswith(".") or is_below(path, folders)))
+    return not any(re.search("(?i)test|spec", path) for path in own)
+
+
+def join_commands(projects: Sequence[Project], *, with_reports: bool = True) -> JoinedCommands:
+    """Return commands that start at the top. If several projects have tests, each gets a named check."""
+    prepare = " && ".join(
+        f"({project.from_top(project.kind.prepare)})" if project.folder else project.kind.prepare
+        for project in projects
+        if project.kind.prepare
+    )
+    tested = [project for project in projects if project.kind.check]
+    if len(members := [member for project in tested for member in _split(project)]) <= MAX_COMMANDS:
+        tested = members
+    if not with_reports:
+        tested = [replace(project, kind=replace(project.kind, reporting=None)) for project in tested]
+    if len(tested) != 1:
+        return _named_checks(prepare, tested)
+    (only,) = tested
+    if (reporting := only.kind.reporting) is None:
+        return JoinedCommands(prepare, only.from_top(only.kind.check))
+    report = posixpath.join(literal_glob(only.folder), reporting.check_report).lstrip("/")
+    recheck = reporting.recheck and only.from_top(reporting.recheck)
+    return JoinedCommands(prepare, only.from_top(reporting.check), report, recheck)
+
+
+def _split(project: Project) -> Iterator[Project]:
+    if not project.kind.parts:
+        yield project
+    for part in project.kind.parts:
+        yield Project(project.folder, part)
+
+
+def _named_checks(prepare: str, tested: Sequence[Project]) -> JoinedCommands:
+    """Return a check for each project. There is no recheck, since no command runs the tests of them all."""
+    globs = [project.kind.reporting.check_report for project in tested if project.kind.reporting]
+    # A job has one glob for all reports, and only our own file can be renamed.
+    has_jvm = any(glob.endswith(_JVM_REPORTS) for glob in globs)
+    checks: dict[str, str] = {}
+    report = ""
+    for project in tested:
+        command = project.kind.check
+        reporting = project.kind.reporting
+        if reporting and reporting.check_report.endswith((REPORT_FILE, _JVM_REPORTS)):
+            command = reporting.check.replace(REPORT_FILE, JVM_STYLE_REPORT_FILE if has_jvm else REPORT_FILE)
+            report = f"**{_JVM_REPORTS}" if has_jvm else f"**/{REPORT_FILE}"
+        checks[_check_name(project, checks)] = project.from_top(command)
+    return JoinedCommands(prepare, checks or "", report)
+
+
+def _check_name(project: Project, taken: Container[str]) -> str:
+    words = re.findall(r"[A-Za-z0-9]+", f"{project.folder}/{project.kind.member}")
+    name = "-".join(words)[-_NAME_CHARS:].lstrip("-") or project.kind.name.split()[0].lower()
+    numbered = (f"{name}-{number}" for number in count(2))
+    return next(other for other in numbered if other not in taken) if name in taken else name

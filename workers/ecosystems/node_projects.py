@@ -35,13 +35,12 @@ _TESTS_ALL_MEMBERS = re.compile(
     rf"(?:p?npm|yarn workspaces(?: foreach)?|turbo|lerna){_FLAGS}(?: run)?{_FLAGS} test{_FLAGS}"
 )
 _KEEP_GOING = {
-    r"pnpm [^;|]* test": ("npm_config_bail=false pnpm_config_bail=false", ""),
-    r"npm (?!.* -- )(?:[^;|]* )?test(?: -\S+)*": ("", "--"),
-    r"yarn workspaces foreach(?!.* (?:--topological|-\w*t))[^;|]* test": ("", ""),
-    r"turbo (?:run )?test(?: --filter\S+)*": ("", "--continue --env-mode=loose --"),
-    r"lerna run test(?: --\w\S+)*": ("", "--no-bail --"),
+    r"npm (?!.* -- )(?:[^;|]* )?test(?: -\S+)*": "--",
+    r"yarn workspaces foreach(?!.* (?:--topological|-\w*t))[^;|]* test": "",
+    r"turbo (?:run )?test(?: --filter\S+)*": "--continue --env-mode=loose --",
+    r"lerna run test(?: --\w\S+)*": "--no-bail --",
 }
-"""The variables and options with which a command continues after a failure, and passes arguments on."""
+"""The options with which a command continues after a failure, and passes arguments on."""
 
 
 class _Reporter(NamedTuple):
@@ -127,14 +126,13 @@ def _with_member_reports(kind: ProjectKind, files: ProjectFiles, manager: str, p
     """Return commands that test every member although one fails, and collect their reports."""
     reporters = {path: _reporter(files, path) for path in _members(files) if _script(files, path, "test")}
     steps = [step.strip() for step in kind.script.split("&&") if step.strip()]
-    last = steps[-1] if steps else kind.check.removeprefix(prefix)
     common = next(iter(reporters.values())) if len({*reporters.values()}) == 1 else None
-    for pattern, (variables, options) in _KEEP_GOING.items():
-        # The project's own command is preferred, since it also finds the members that are added later.
-        if common and re.fullmatch(pattern, last) and _RECURSION.search(last):
-            separator = "--" if steps and manager == "npm" else ""
-            words = (variables, common.variables, kind.check, separator, options, common.options)
-            return replace(kind, reporting=Reporting(" ".join(filter(None, words)), f"**/{REPORT_FILE}", ""))
+    # The project's own command is preferred, since it also finds the members that are added later.
+    if common and (commands := _keep_going(files, manager, kind.check.removeprefix(prefix), steps)):
+        tests = prefix + f"{common.variables} {commands[-1]} {common.options}".strip()
+        return replace(
+            kind, reporting=Reporting(" && ".join((*commands[:-1], tests)), f"**/{REPORT_FILE}", "")
+        )
     others = [step for step in steps if not _TESTS_ALL_MEMBERS.fullmatch(step)]
     others += (f"{manager} run {name}" for name in ("pretest", "posttest") if _script(files, _PACKAGE, name))
     if not all(re.fullmatch(rf"{manager} (?!.*\btest\b)[\w :-]+", step) for step in others):
@@ -151,6 +149,26 @@ def _with_member_reports(kind: ProjectKind, files: ProjectFiles, manager: str, p
         parts.append(part.after(" && ".join((*builds, f"cd {shlex.quote(f'./{folder}')}"))))
     caveat = "the check may list the members. After adding one, run `convoy init --force`"
     return replace(kind, parts=tuple(parts), caveat=caveat) if reporters else kind
+
+
+def _keep_going(files: ProjectFiles, manager: str, check: str, steps: list[str]) -> list[str]:
+    """Return commands whose last one tests all members, and passes arguments on; none if that is unknown.
+
+    `steps` are those of the top's test script, if `check` runs one.
+    """
+    *earlier, last = steps or [check]
+    if not _RECURSION.search(last):
+        return []
+    pnpm = re.fullmatch(r"pnpm ([^;|]*) test((?: -[^;| ]+)*)", last)
+    if pnpm and not _script(files, _PACKAGE, "posttest"):
+        # The option can't be passed through the script. Given to the outer pnpm, it hides the exit status.
+        options = re.sub(r"(?<!\S)run(?!\S)", "", pnpm[1]).strip()
+        before = filter(None, (_script(files, _PACKAGE, "pretest"), *earlier))
+        wrapped = (f"pnpm exec sh -c {shlex.quote(step)}" for step in before)
+        return [*wrapped, f"pnpm --no-bail {options} run test{pnpm[2]}"]
+    separator = " --" if steps and manager == "npm" else ""
+    known = (options for pattern, options in _KEEP_GOING.items() if re.fullmatch(pattern, last))
+    return [f"{check}{separator} {options}".strip() for options in known]
 
 
 def _has_watching_tests(files: ProjectFiles, members: Mapping[str, Mapping[str, Any]]) -> bool:

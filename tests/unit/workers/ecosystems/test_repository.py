@@ -135,8 +135,9 @@ MEMBERS = dict.fromkeys(("p/a/package.json", "p/b/package.json"), package("vites
 @pytest.mark.parametrize(
     ("script", "lock", "passage"),
     [
-        ("pnpm -r run test", "pnpm-lock.yaml", "bail=false pnpm run test --reporter"),
-        ("", "pnpm-lock.yaml", "bail=false pnpm --recursive --if-present run test --reporter"),
+        ("pnpm -r run test", "pnpm-lock.yaml", "pnpm --no-bail -r run test --reporter"),
+        ("", "pnpm-lock.yaml", "pnpm --no-bail --recursive --if-present run test --reporter"),
+        ("tsc && pnpm -F './p/*' test", "pnpm-lock.yaml", "tsc && pnpm --no-bail -F './p/*' run test --rep"),
         ("npm test --workspaces", "package-lock.json", "npm run test -- -- --reporter"),
         ("", "package-lock.json", "--if-present -- --reporter"),
     ],

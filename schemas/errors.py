@@ -156,6 +156,10 @@ class Refused(BusError):
     """The broker will never take a record as it is."""
 
 
+class ReadDenied(BusError):
+    """The broker's ACLs do not let this process read a topic."""
+
+
 class PartitionLost(BusError):
     """Another process owns the stored state of a partition now. This process must release the partition."""
 

@@ -34,6 +34,7 @@ from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Local, Source, locate, ref_tip
+from codeconvoy.workers.runtime.projection.job_search import family_of
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 MAX_LISTED = 100
@@ -364,7 +365,7 @@ async def prepare_changes(
         reason = f"the branch of {short} still has work that was undone"
         raise BadInput("job", reason, f"Publish the undo first: convoy publish {short}")
     diff = await diff_of(fleet, changes, with_binary=False)
-    related = [*changes.jobs, *related_jobs(changes.latest, await fleet.jobs().jobs())]
+    related = [*changes.jobs, *related_jobs(changes.latest, await family_of(fleet.jobs(), changes.latest))]
     ids = {name for member in related for name in (member.job_id, *member.tasks)}
     ids.update(change.job_id for change in changes.changes)
 

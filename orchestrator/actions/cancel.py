@@ -15,6 +15,7 @@ from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.stopping import author_of
 from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.projection.job_search import jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 STOP_SECONDS = 60.0
@@ -57,7 +58,7 @@ async def cancel_task(fleet: Fleet, wanted: str, reason: str = "", *, waits: boo
         Unavailable: the orchestrator or the detector does not answer.
     """
     projection = fleet.jobs()
-    jobs = await projection.jobs()
+    jobs = await jobs_for_task(projection, wanted)
     job, before = latest_task(jobs, author_of(*task_in(jobs, wanted)).task.task_id)
     if not before.status.is_open:
         return Stopped(before, before.is_stopped)

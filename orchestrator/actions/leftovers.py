@@ -36,7 +36,7 @@ class Leftovers:
     without_drafts: Collection[str]
     """Roles whose agents leave no drafts."""
     jobs: Sequence[JobState] = ()
-    """All jobs of the fleet."""
+    """The earlier attempts of the job, among other jobs."""
     is_outdated: bool = False
     """The job's workspace can't take in its ref any more, so its work has to be carried, or was carried."""
 

@@ -42,6 +42,7 @@ from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 
@@ -52,7 +53,8 @@ async def retry(fleet: Fleet, job_id: str, usd: float | None = None) -> Continua
         BadInput: the job was never accepted, is running with another budget, or a follow-up of one of
             its tasks is still running.
     """
-    job = latest_retry(await find_job(fleet.jobs(), job_id), await fleet.jobs().jobs())
+    job = await find_job(fleet.jobs(), job_id)
+    job = latest_retry(job, await family_of(fleet.jobs(), job))
     if job.spec is None:
         raise BadInput("job", f"{job.job_id} was never accepted", "Submit it again")
     if not job.ended and job.ends_as is None and usd not in (None, job.spec.budget.usd):
@@ -76,7 +78,7 @@ async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Con
         BadInput: there is no such task, it is done, or it needs another task first.
         Unavailable: no orchestrator answers.
     """
-    jobs = await fleet.jobs().jobs()
+    jobs = await jobs_for_task(fleet.jobs(), wanted)
     job, state = latest_task(jobs, author_of(*task_in(jobs, wanted)).task.task_id)
     assert job.spec is not None, "a job with tasks has a spec"
     await _check_unfinished(fleet, job, state)
@@ -117,7 +119,7 @@ def _check_needs(job: JobState, state: TaskState, jobs: Sequence[JobState]) -> N
 
 async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> JobSpec:
     """Return the job that continues an ended one, with a budget of `usd` or else the same amount again."""
-    jobs = await fleet.jobs().jobs()
+    jobs = await jobs_around(fleet.jobs(), job)
     job = _with_follow_ups(job, jobs)
     assert job.spec is not None, "only a submitted job can be retried"
     changes = await fleet.workspaces().changes(job.spec.workspace, job.since) if job.units else ()

@@ -26,6 +26,7 @@ from codeconvoy.schemas.job.task_commands import takes_messages
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import new_rule
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
 
 async def tell(
@@ -53,7 +54,7 @@ async def tell(
         BadInput: the text is empty or too long, or the task can't take it.
         Unavailable: no orchestrator answers.
     """
-    jobs = await fleet.jobs().jobs()
+    jobs = await jobs_for_task(fleet.jobs(), wanted)
     job, state = latest_task(jobs, task_in(jobs, wanted)[1].task.task_id)
     task = state.task
     if seen is not None and any(message.number > seen and message.text == text for message in task.messages):
@@ -80,7 +81,7 @@ async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
         Unavailable: no orchestrator answers.
     """
     check_text(text)
-    job = latest_retry(job, await fleet.jobs().jobs())
+    job = latest_retry(job, await family_of(fleet.jobs(), job))
     if job.ended:
         remedy = f'Continue it with the rule: convoy retry {job.job_id[:SHORT_ID]} --rule "…"'
         if job.status is JobStatus.SUCCEEDED:
@@ -131,7 +132,7 @@ def plan_follow_up(
     """Return one job in which each of some finished tasks gets a message, in its stored conversation.
 
     Args:
-        jobs: all jobs of the fleet.
+        jobs: the jobs of these tasks with their families, and the open jobs.
         texts: the message for each task id. The new job has the settings of the latest of their jobs.
         by: the sender's name.
         usd: the new job's budget; None: the same amount again.

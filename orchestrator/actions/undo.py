@@ -26,6 +26,7 @@ from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.runtime.projection.job_search import jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -64,7 +65,7 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         return await _undo_job(fleet, job, paths)
     changes = await read_goal_changes(fleet, job, state)
     short = state.task.goal_id[:SHORT_ID]
-    last_job, last = latest_task(await fleet.jobs().jobs(), state.task.task_id)
+    last_job, last = latest_task(await jobs_for_task(fleet.jobs(), state.task.task_id), state.task.task_id)
     members = [member for member in last_job.tasks.values() if member.unit == last.unit]
     if any(member.status.is_open for member in (*changes.goal, *members)):
         reason = f"the goal of {short} is still in progress"
@@ -86,7 +87,7 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
 
 async def _undo_job(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
     """Take back a job's own changes where they are now. The goals that it has only carried stay."""
-    jobs = await fleet.jobs().jobs()
+    jobs = await jobs_around(fleet.jobs(), job)
     holder = current_job(job, jobs)
     if not (job.ended and holder.spec and holder.following.wave):
         return await _revert(fleet, job, paths)

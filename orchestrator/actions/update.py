@@ -24,6 +24,7 @@ from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -41,7 +42,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     Raises:
         BadInput: the job has no result, its result was deleted, or its repository or its ref is gone.
     """
-    jobs = await fleet.jobs().jobs()
+    jobs = await jobs_around(fleet.jobs(), job)
     job = current_job(job, jobs)
     view = await fleet.workspaces().view(job.spec.workspace) if job.spec and job.imported else None
     if view is None:

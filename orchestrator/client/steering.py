@@ -38,6 +38,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.stopping import author_of
 from codeconvoy.schemas.roles import CODING_AGENT
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 if TYPE_CHECKING:
@@ -79,7 +80,7 @@ class Steering:
             if author is not None and author.status is TaskStatus.DONE:  # only a message starts another round
                 return await self.tell(author.task.task_id, EDITED_BY_HAND, budget)
             return await self._after_end(partial(retry_task, self.fleet, state.task.task_id, budget))
-        latest = latest_retry(job, await self.fleet.jobs().jobs())
+        latest = latest_retry(job, await family_of(self.fleet.jobs(), job))
         for unfinished in filter(
             UNFINISHED.fits, latest.tasks.values() if latest.ended or latest.ends_as else ()
         ):
@@ -120,7 +121,7 @@ class Steering:
     async def _note_edits_left(self, job: JobState) -> None:
         """Name the worktrees with edits that a retry of the whole job does not take."""
         data, remedies = self.settings.data, dict[Worktree, str]()
-        for member in related_jobs(job, await self.fleet.jobs().jobs()):
+        for member in related_jobs(job, await family_of(self.fleet.jobs(), job)):
             remedies[Worktree.of_job(data, member.job_id)] = "To keep them, commit them to a branch"
             for state in member.tasks.values():
                 remedies[Worktree.of_task(data, state.task)] = (
@@ -132,7 +133,9 @@ class Steering:
                     self.on_note(f"The job does not get your edits in {worktree.path}. {remedies[worktree]}")
 
     async def _latest_author(self, job: JobState, state: TaskState) -> TaskState:
-        return latest_task(await self.fleet.jobs().jobs(), author_of(job, state).task.task_id)[1]
+        return latest_task(
+            await jobs_for_task(self.fleet.jobs(), state.task.task_id), author_of(job, state).task.task_id
+        )[1]
 
     async def _stop(self, state: TaskState) -> TaskState:
         if not state.status.is_open:

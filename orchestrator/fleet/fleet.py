@@ -5,28 +5,38 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.deprecated.fleet_fields import with_old_fleet_fields
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
+from codeconvoy.schemas.job_facts import Heartbeat, JobFact
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.llm.prompt_store import KEEP, Keep, RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
-from codeconvoy.workers.runtime.bus.protocol import Bus, Reader, TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Reader, TopicPartition
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.engine.archive import ArchivingFold
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
+from codeconvoy.workers.runtime.projection.archive_reader import ArchiveReader
 from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, ChangeWaiters
 from codeconvoy.workers.runtime.projection.contents import Contents, RedisBlobs
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
-from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.runtime.projection.projector import (
+    RESULTS,
+    WORKSPACES,
+    ResultIndex,
+    WorkspaceProjector,
+)
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredFields
@@ -38,9 +48,14 @@ from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 if TYPE_CHECKING:
     from codeconvoy.workers.git.file_reader import FileReader
 
-STATES_VERSION = 18
+STATES_VERSION = 19
 """The version of the folds' rules and of the layout of their states. A process loads no state of another
 version: it folds the log again, without output. The states of other versions can be deleted from Redis."""
+_PROJECTORS: Mapping[str, Callable[[Codec, Topics], FoldConsumer[Any]]] = {
+    JOBS: JobProjector,
+    WORKSPACES: WorkspaceProjector,
+    RESULTS: ResultIndex,
+}
 
 
 def now_ms() -> int:
@@ -72,6 +87,7 @@ class Fleet:
     keep: Keep = KEEP
     """How long prompts and replies are kept."""
     _readers: list[Reader] = field(default_factory=list, init=False, repr=False, compare=False)
+    _projections: dict[str, StoredFields] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @property
     def cache(self) -> Path:
@@ -82,9 +98,28 @@ class Fleet:
         return RedisStore(self.redis, self.redis_prefix, state_name(name))
 
     def projection(self, name: str) -> StoredFields:
-        topics = self.topics
-        topic = {JOBS: topics.jobs, WORKSPACES: topics.proposals, RESULTS: topics.results}[name]
-        return StoredFields(self.store(name), used_partitions=partial(self._used_partitions, topic))
+        if name not in self._projections:
+            fold = _PROJECTORS[name](self.codec, self.topics)
+            self._projections[name] = StoredFields(
+                self.store(name),
+                used_partitions=partial(self._used_partitions, fold.topic),
+                archive=ArchiveReader(fold, self.bus) if isinstance(fold, ArchivingFold) else None,
+                request_restore=self._request_job if name == JOBS else None,
+            )
+        return self._projections[name]
+
+    async def _request_job(self, job_id: str) -> None:
+        """Write a fact that changes nothing. Under earlier ACLs, workers may only write `jobs`."""
+        now = self.now()
+        fact_id = ids.derived("restore", job_id, now)
+        fact = JobFact(
+            fact_id=fact_id, job_id=job_id, timestamp=now, source="reader", payload=Heartbeat(at=0)
+        )
+        producer = self.bus.producer(fact.source)
+        try:
+            await producer.write([Outgoing(self.topics.jobs, job_id, self.codec.encode(fact))])
+        finally:
+            await producer.close()
 
     async def _used_partitions(self, topic: str) -> set[int]:
         """Return the partitions with records; none if Kafka is unavailable, since lists work without it."""

@@ -4,38 +4,26 @@ A partition is read up to the high watermark that was taken at the start, in bat
 grow with the log.
 """
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from functools import partial
 from typing import TypeVar
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.errors import Unavailable, Undecodable
+from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import Topics, partition_of
 from codeconvoy.workers.runtime.bus.dead_letter import skipped_points
 from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.ranges import Progress, ignore_progress, read_range
 from codeconvoy.workers.runtime.bus.records import decoded
-
-BATCH = 1_000
-READ_SECONDS = 1.0
-STALL_SECONDS = 30.0
-"""Without a record for so long a log that should go on is reported."""
 
 R = TypeVar("R", ProposalRecord, Event, JobFact)
 
-Progress = Callable[[int], None]
-"""Called with the number of further offsets that were passed."""
-
-
 Skipped = Callable[[], Awaitable[Collection[tuple[str, int, int]]]]
 """Returns every (topic, partition, offset) that an operator has skipped."""
-
-
-def ignore_progress(passed: int) -> None: ...
 
 
 async def nothing_skipped() -> Collection[tuple[str, int, int]]:
@@ -73,33 +61,13 @@ class LogReader:
         partitions = [TopicPartition(topic, number) for number in range(self.topics.partitions)]
         return await self._reader.offsets_at(partitions, timestamp)
 
-    async def records(self, at: TopicPartition, start: int, end: int) -> AsyncIterator[Record]:
-        """Yield the records of a partition with start <= offset < end, in order.
+    def records(self, at: TopicPartition, start: int, end: int) -> AsyncIterator[Record]:
+        """Yield the records of a partition with start <= offset < end: see `read_range`."""
+        return read_range(self._reader, at, start, end, self._progress)
 
-        Raises:
-            Unavailable: the log does not go on before `end`: another program has a transaction open, or
-                records were deleted.
-        """
-        low, _ = await self._reader.watermarks(at)
-        position = max(start, low)
-        self._progress(position - start)
-        clock = asyncio.get_running_loop().time
-        moved = clock()
-        while position < end:
-            batch = await self._reader.read(at, position, BATCH, READ_SECONDS)
-            for record in batch:
-                if record.offset < end:
-                    yield record
-            passed = max(await self._reader.position(at), batch[-1].offset + 1 if batch else 0)
-            if passed > position:
-                self._progress(min(passed, end) - position)
-                position, moved = passed, clock()
-            elif clock() - moved > STALL_SECONDS:
-                raise Unavailable(
-                    "Kafka",
-                    f"{at.topic}/{at.partition} can't be read beyond {position}, it ends at {end}",
-                    "Another program may have a transaction open: try again in a minute",
-                )
+    def reread(self, at: TopicPartition, start: int, end: int) -> AsyncIterator[Record]:
+        """Do what `records` does, without counting it as progress."""
+        return read_range(self._reader, at, start, end)
 
     async def of_key(
         self, topic: str, key: str, kind: type[R], start: int = 0

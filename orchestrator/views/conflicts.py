@@ -6,14 +6,13 @@ from dataclasses import dataclass, replace
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
-from codeconvoy.workers.runtime.projection.workspace_layout import round_field, round_in
+from codeconvoy.workers.runtime.projection.workspace_layout import is_conflict, round_field, round_in
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +45,7 @@ class OpenConflict:
 
 async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
     """Return all conflicts that wait for a person, those of jobs first."""
-    jobs = await fleet.jobs().jobs()
+    jobs = await fleet.jobs().recent(ended=0)
     waiting = [
         conflict_of(job, state) for job in jobs for state in job.tasks.values() if awaits_resolution(state)
     ]
@@ -61,14 +60,10 @@ async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
     fields, prefix = fleet.projection(WORKSPACES), round_field("", "")[:-1]
     for name, raw in (await fields.scan(fleet.topics.partitions, prefix)).items():
         known = round_in(raw)
-        if not known.job_id and known.answer is not None and _is_conflict(known.answer):
+        if not known.job_id and known.answer is not None and is_conflict(known.answer):
             workspace, _, task_id = name.removeprefix(prefix).partition(":")
             conflicts.append(OpenConflict(workspace, "", task_id, known.number + 1, known.answer.reason))
     return conflicts
-
-
-def _is_conflict(answer: Answer) -> bool:
-    return answer.kind is AnswerKind.SENT_BACK and not answer.check_output
 
 
 async def _with_files(log: RecordReader, conflict: OpenConflict) -> OpenConflict:

@@ -27,12 +27,21 @@ from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.result_goals import InboxGoal, WorkspaceResult, follow_goals
 from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.orchestrator.views.undone import UNDONE, undone_files
-from codeconvoy.orchestrator.views.user_branch import UserBranch, UserRepository, repository_around
+from codeconvoy.orchestrator.views.user_branch import (
+    UserBranch,
+    UserRepository,
+    jobs_in_view,
+    repository_around,
+)
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
+from codeconvoy.workers.runtime.projection.job_search import (
+    jobs_around,
+)
 
 
 @dataclass(frozen=True)
@@ -223,7 +232,7 @@ def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
 
 async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:
     """Return the result of the branch that is checked out in a directory; None if it has had no job."""
-    inboxes = await read_inboxes(fleet, await fleet.jobs().jobs(), directory)
+    inboxes = await read_inboxes(fleet, await jobs_in_view(fleet.jobs(), directory), directory)
     return next((inbox for inbox in inboxes if inbox.is_current), None)
 
 
@@ -231,7 +240,9 @@ async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = No
     """Return the result that a job is part of; None if it was refused, or only plans."""
     repository = job.spec.repository if job.spec else ""
     jobs = [
-        other for other in await fleet.jobs().jobs() if other.spec and other.spec.repository == repository
+        other
+        for other in await jobs_around(fleet.jobs(), job)
+        if other.spec and other.spec.repository == repository
     ]
     return by_job(await read_inboxes(fleet, jobs, directory)).get(job.job_id)
 
@@ -263,7 +274,7 @@ async def read_inboxes(
         directory: where the user is. Default: in the repository of each job.
     """
     specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.plan_only]
-    workspaces = await _read_workspaces(fleet, {name for job, _ in specs for name in _workspace_names(job)})
+    workspaces = await _read_workspaces(fleet, [name for job, _ in specs for name in _workspace_names(job)])
     repositories = {name: UserRepository(name) for name in {spec.repository for _, spec in specs}}
     current = repository_around(directory).current_branch() if directory else None
     by_branch: dict[UserBranch, list[JobView]] = {}
@@ -323,14 +334,16 @@ def _workspace_names(job: JobState) -> list[str]:
     return [*earlier, job.spec.workspace]
 
 
-async def _read_workspaces(fleet: Fleet, names: set[str]) -> Mapping[str, WorkspaceResult]:
+async def _read_workspaces(fleet: Fleet, names: Sequence[str]) -> Mapping[str, WorkspaceResult]:
     reader = fleet.workspaces()
-    workspaces = {}
-    for name in names:
+
+    async def read(name: str) -> WorkspaceResult | None:
         with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
             if (view := await reader.view(name)) is not None:
-                workspaces[name] = WorkspaceResult(view, await reader.changes(name))
-    return workspaces
+                return WorkspaceResult(view, await reader.changes(name))
+        return None
+
+    return {result.view.name: result for result in await read_each(read, [*dict.fromkeys(names)]) if result}
 
 
 async def _read_view(fleet: Fleet, job: JobState, workspace: WorkspaceResult | None) -> JobView:

@@ -22,6 +22,7 @@ from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
@@ -152,7 +153,7 @@ async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
     Raises:
         Unavailable: the projection is too far behind.
     """
-    jobs = await fleet.jobs().jobs()
+    jobs = await family_of(fleet.jobs(), job)
     changes = await _read_changes(fleet, current_job(job, jobs), jobs)
     retry = latest_retry(changes.latest, jobs)
     return changes if changes.own or retry is changes.latest else await _read_changes(fleet, retry, jobs)
@@ -168,7 +169,7 @@ async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> Jo
     if not state.unit:
         remedy = f"Give the id on a goal's line, or that of the job: {job.job_id[:SHORT_ID]}"
         raise BadInput("TASK", f"task {state.task.task_id[:SHORT_ID]} belongs to no goal", remedy)
-    jobs = await fleet.jobs().jobs()
+    jobs = await family_of(fleet.jobs(), job)
     names = {
         name for other in job.tasks.values() if other.unit == state.unit for name in task_ids(other.task)
     }
@@ -192,7 +193,8 @@ async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -
         return JobChanges([job])
     related = related_jobs(job, jobs)
     if job.spec is not None and job.spec.retry.is_update:  # it stands for the whole result
-        earlier = (other for other in reversed(jobs) if other.submitted_at < job.submitted_at)
+        around = await jobs_around(fleet.jobs(), job)
+        earlier = (other for other in reversed(around) if other.submitted_at < job.submitted_at)
         related = [*earlier, *(member for member in related if member.submitted_at >= job.submitted_at)]
     family = [member for member in related if member.spec and member.spec.workspace == name]
     await workspaces.snapshot(name, (), after=max(member.change for member in family))

@@ -36,6 +36,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked
 from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 
@@ -281,11 +282,15 @@ async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView
         if job.spec is not None and (job.tally.changes or may_be_rescued):
             by_workspace.setdefault(job.spec.workspace, []).append(job)
     undone: dict[str, UndoneFiles | None] = {}
-    for workspace, members in by_workspace.items():
+
+    async def read(workspace: str) -> None:
+        members = by_workspace[workspace]
         with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
             changes = await fleet.workspaces().changes(workspace, min(job.since for job in members))
             if any(map(is_undo, changes)):
-                undone |= {job.job_id: undone_files(job, changes) for job in members}
+                undone.update({job.job_id: undone_files(job, changes) for job in members})
+
+    await read_each(read, list(by_workspace))
     return [JobView(job, undone=undone.get(job.job_id)) for job in jobs]
 
 

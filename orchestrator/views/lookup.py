@@ -15,6 +15,7 @@ from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
+from codeconvoy.workers.runtime.projection.job_search import jobs_matching
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
@@ -59,7 +60,7 @@ async def find_task(
         BadInput: there is none, or there are several.
     """
     if prefix is not None:
-        known = await projection.jobs()
+        known = await jobs_matching(projection, prefix)
         job, state = task_in(known, _only_goal(known, prefix) or prefix)
         is_goal_id = prefix != state.task.task_id and not state.task.continues
         return latest_tasks(known)[state.task.task_id] if is_goal_id else (job, state)
@@ -98,7 +99,7 @@ async def default_recipient(projection: Jobs, text: str, *, is_answer: bool) -> 
     Raises:
         BadInput: no single task asks, or the text is an id, whose message was forgotten.
     """
-    names = (state.name for job in await projection.jobs() for state in job.tasks.values())
+    names = (state.name for job in await jobs_matching(projection, text) for state in job.tasks.values())
     if _START_OF_ID.fullmatch(text) or text in names:
         raise BadInput(
             "TEXT", f"it is missing, or {text!r} looks like an id", "Give an id, and then the text"
@@ -282,7 +283,7 @@ async def find_job_or_task(
         BadInput: there is none, or there are several.
     """
     if wanted is not None and wanted.strip():
-        jobs = await projection.jobs()
+        jobs = await jobs_matching(projection, wanted)
         tasks = [state for job in jobs for state in job.tasks.values()]
         is_job = any(job.job_id.startswith(wanted) for job in jobs)
         is_task = any(state.task.task_id.startswith(wanted) for state in tasks)
@@ -302,16 +303,22 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     Raises:
         BadInput: there is no job yet.
     """
-    if not (jobs := await projection.jobs()):
+    if not (jobs := await projection.recent(ended=2)):
         raise BadInput("job", "there is no job yet", _SEE_JOBS)
     owner = current_owner()
-    if not (own := own_jobs(jobs, owner)):
-        raise BadInput("job", f"no job has the owner {owner!r}", JOB_ID_REMEDY)
-    if len(jobs) == 1:
+    if len(jobs) == 1 and own_jobs(jobs, owner):
         return jobs
-    from codeconvoy.orchestrator.views.user_branch import jobs_of_current_branch  # libgit2 is slow to load
+    # libgit2 is slow to load.
+    from codeconvoy.orchestrator.views.user_branch import jobs_in_view, jobs_of_current_branch
 
-    return own_jobs(await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd()), owner) or own[:1]
+    jobs = await jobs_in_view(projection, Path.cwd())
+    on_branch = await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd())
+    if own := own_jobs(on_branch, owner) or own_jobs(jobs, owner)[:1]:
+        return own
+    for job_id, summary in (await projection.summaries()).items():
+        if summary.owner in (owner, "") and (older := await projection.load([job_id])):
+            return older
+    raise BadInput("job", f"no job has the owner {owner!r}", JOB_ID_REMEDY)
 
 
 async def find_job(projection: Jobs, wanted: str | None) -> JobState:
@@ -335,7 +342,7 @@ async def find_job(projection: Jobs, wanted: str | None) -> JobState:
         if clock() >= deadline:
             break
         await asyncio.sleep(POLL_SECONDS)
-    jobs = await projection.jobs()
+    jobs = await jobs_matching(projection, wanted)
     matches = [job for job in jobs if job.job_id.startswith(wanted)]
     if not matches and any(task_id.startswith(wanted) for job in jobs for task_id in job.tasks):
         goal_id = task_in(jobs, wanted)[1].task.goal_id

@@ -8,10 +8,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache, partial
+from itertools import product
 from pathlib import Path
 
 import pygit2
 
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.git.comparison import compare_result
@@ -19,10 +21,16 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.git.trailers import text_of
-from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.job_index import by_ref
+from codeconvoy.workers.runtime.projection.job_search import (
+    jobs_around,
+)
+from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
 
 _GIT_ERRORS = (pygit2.GitError, KeyError, ValueError, OSError)
 _COMMIT_CHARS = 12
+_LAST_JOBS = 5
+"""The jobs of a branch that lead to its result. The very last one may have been refused, or only plan."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +161,16 @@ def repository_around(directory: Path) -> UserRepository:
     """Return the repository whose working tree a directory is in."""
     folders = (directory.absolute(), *directory.absolute().parents)
     return UserRepository(str(next((folder for folder in folders if (folder / ".git").exists()), directory)))
+
+
+async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:
+    """Return the recent jobs, and the user's last results for the branch in a directory, however old."""
+    branch = repository_around(directory).current_branch()
+    latest: list[str] = []
+    for owner, ref in product((current_owner(), ""), (branch.name, "HEAD")):
+        found = await projection.find([by_ref(owner, branch.repository, ref)], _LAST_JOBS)
+        latest += found[:_LAST_JOBS]
+    return await jobs_around(projection, *await projection.load(latest))
 
 
 def jobs_of_current_branch(jobs: Sequence[JobState], directory: Path) -> list[JobState]:

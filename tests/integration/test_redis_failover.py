@@ -30,7 +30,7 @@ def test_every_write_is_executed_once_and_none_fails(tmp_path: Path) -> None:
                 return len(await pipeline.execute())
 
         async def scripted(key: str) -> int:
-            return len(await run_script(redis, script, [(key, ())] * BATCH))
+            return len(await run_script(redis, script, [([key], ())] * BATCH))
 
         async def single(key: str) -> int:
             return bool(await redis.incr(key))

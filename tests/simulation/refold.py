@@ -10,6 +10,7 @@ from typing import Any
 
 from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.archive import RESIDENT
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.engine.fold_partition import LAST
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
@@ -78,7 +79,9 @@ def differences(folds: Mapping[str, Refold], stores: Mapping[str, MemoryStore]) 
         stored = {number: dict(fields) for number, fields in stores[name].snapshot().items() if fields}
         for number in sorted(stored.keys() | fold.fields.keys()):
             there, here = stored.get(number, {}), fold.fields.get(number, {})
-            there = {field: value for field, value in there.items() if not field.startswith((SENT, LAST))}
+            there = {
+                field: value for field, value in there.items() if not field.startswith((SENT, LAST, RESIDENT))
+            }
             differ = sorted(
                 field for field in there.keys() | here.keys() if there.get(field) != here.get(field)
             )

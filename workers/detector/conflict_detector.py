@@ -24,14 +24,14 @@ from codeconvoy.workers.detector.answers import DETECTOR, fact_of, merge_task_of
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import ReadAhead
-from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted
+from codeconvoy.workers.runtime.engine.fold_consumer import Wanted
 from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
 logger = logging.getLogger(__name__)
 
 
-class Detector(FoldConsumer[Workspace]):
+class Detector(workspace_fields.WorkspaceFold[Workspace]):
     """The conflict detector, as a `FoldConsumer`."""
 
     name = DETECTOR
@@ -40,6 +40,7 @@ class Detector(FoldConsumer[Workspace]):
         self._codec, self._topics = codec, topics
         self._proposals = ReadAhead(codec, ProposalRecord)
         self.topic = topics.proposals
+        self.partitions = topics.partitions
 
     @override
     def empty(self, key: str) -> Workspace:

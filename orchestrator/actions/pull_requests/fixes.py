@@ -28,6 +28,9 @@ from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.forge.protocol import CodeLocation
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
+from codeconvoy.workers.runtime.projection.job_index import by_workspace
+from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
@@ -149,22 +152,27 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
     Raises:
         BadInput: no job has opened it, or several repositories have that number.
     """
+    reader = fleet.workspaces()
+    urls = {}
+    # `convoy publish` opens pull requests, too, so the workspaces are asked.
+    for view in filter(None, await read_each(reader.view, await reader.names())):
+        link = view.published.pull_request if view.published else None
+        if (
+            link
+            and link.number
+            and (wanted is None or wanted.lstrip("#!").rstrip("/") in (str(link.number), link.url))
+        ):
+            urls[view.name] = link.url
+    candidates = set(await fleet.jobs().find([*map(by_workspace, urls)]))
     workspaces: dict[str, str] = {}
-    for job in await fleet.jobs().jobs():
-        if wanted is None and job.owner not in ("", current_owner()):
+    for job_id, summary in (await fleet.jobs().summaries()).items():
+        if wanted is None and summary.owner not in ("", current_owner()):
             continue
-        # `convoy publish` opens pull requests, too, so the workspace is asked.
-        if job.spec is not None and job.change and job.spec.workspace not in workspaces.values():
-            view = await fleet.workspaces().view(job.spec.workspace)
-            link = view.published.pull_request if view and view.published else None
-            if (
-                link
-                and link.number
-                and (wanted is None or wanted.lstrip("#!").rstrip("/") in (str(link.number), link.url))
-            ):
-                if wanted is None:
-                    return job.spec.workspace
-                workspaces.setdefault(link.url, job.spec.workspace)
+        job = await fleet.jobs().job(job_id) if job_id in candidates else None
+        if job is not None and job.spec is not None and job.change and job.spec.workspace in urls:
+            if wanted is None:
+                return job.spec.workspace
+            workspaces.setdefault(urls[job.spec.workspace], job.spec.workspace)
     if len(workspaces) > 1:
         raise BadInput("PR", f"several have that number: {', '.join(workspaces)}", "Give its URL")
     if not workspaces:
@@ -180,7 +188,9 @@ async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
     if view is None or view.published is None or view.published.pull_request is None:
         raise BadInput("PR", f"workspace {workspace!r} has no pull request any more", "See `convoy jobs`")
     jobs = [
-        job for job in reversed(await fleet.jobs().jobs()) if job.spec and job.spec.workspace == workspace
+        job
+        for job in reversed(await jobs_around(fleet.jobs(), workspaces=[workspace]))
+        if job.spec and job.spec.workspace == workspace
     ]
     return PullRequestWork(view, view.published.pull_request, jobs, await workspaces.changes(workspace))
 
@@ -207,13 +217,18 @@ async def plan_fix(
         if len(joined.encode()) <= MAX_MESSAGE_BYTES:
             texts[task_id] = joined
             sent.append(SentFeedback(key=item.key, task_id=task_id))
-    spec, wanted = plan_follow_up(await fleet.jobs().jobs(), texts, by, usd), work.link.settings
+    spec, wanted = (
+        plan_follow_up(await jobs_around(fleet.jobs(), workspaces=[work.view.name]), texts, by, usd),
+        work.link.settings,
+    )
     return replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
 
 
 async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec:
     """Return the update that merges the base into a pull request."""
-    spec = plan_update(work.view, work.jobs[::-1], await fleet.jobs().jobs())
+    spec = plan_update(
+        work.view, work.jobs[::-1], await jobs_around(fleet.jobs(), workspaces=[work.view.name])
+    )
     return replace(spec, budget=replace(spec.budget, usd=usd))
 
 

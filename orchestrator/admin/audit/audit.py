@@ -43,6 +43,7 @@ from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.bus.dead_letter import SKIP, all_letters, skipped_points
 from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.archive import differing_fields
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.projection.fields import change_field, change_in
@@ -242,14 +243,13 @@ class _Audit:
         ours = MemoryStore()
         await Refold(self.log, consumer, number, ours).up_to(int(there.get(OFFSET, b"0")))
         expected = await ours.fields(number)
-        names = {name for name in {*there, *expected} if name[0] not in "@!"}
+        names = {name for name in {*there, *expected} if name[0] not in "@!~"}
         self.report.fields += len(names)
-        for name in sorted(names):
-            if there.get(name) != expected.get(name):
-                verb = (
-                    "is missing" if name not in there else "differs" if name in expected else "is left over"
-                )
-                self.report.add(Check.PROJECTION, f"{consumer.name}/{number}", f"the field {name!a} {verb}")
+        for name in differing_fields(consumer, there, expected):
+            verb = "differs" if name in expected else "is left over"
+            if name not in there:
+                verb = "is missing"
+            self.report.add(Check.PROJECTION, f"{consumer.name}/{number}", f"the field {name!a} {verb}")
         return expected
 
     async def _contents(self, workspace: str, changes: Sequence[Change]) -> None:

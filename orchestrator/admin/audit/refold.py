@@ -1,12 +1,14 @@
 """Folds a partition of a log again, as the fold engines do: for audits and rebuilds."""
 
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import Generic, TypeVar
 
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.errors import Unavailable, Undecodable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.archive import ArchivingFold
+from codeconvoy.workers.runtime.engine.archiver import Archiver
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted
 from codeconvoy.workers.runtime.engine.state_cache import StateCache
 from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore, Write
@@ -35,14 +37,22 @@ class Refold(Generic[S]):
         partition: int,
         store: StateStore,
         on_outputs: OnOutputs = ignore_outputs,
+        spared: Container[str] | None = None,
     ) -> None:
-        """`store` must be empty for this partition, and have no other writer."""
+        """`store` must be empty for this partition, and have no other writer.
+
+        Idle states are archived, except those of the `spared` keys. None spares all.
+        """
         self.position = 0
         """The next offset to fold."""
         self._log, self._consumer, self._store, self._on_outputs = log, consumer, store, on_outputs
         self._at = TopicPartition(consumer.topic, partition)
         self._owner = f"refold/{uuid.uuid4().hex[:12]}"
         self._states = StateCache[S](STATES, STATE_BYTES, consumer.weigh)
+        self._spared = spared
+        self._archiver = (
+            Archiver(consumer, store, partition, log.reread) if isinstance(consumer, ArchivingFold) else None
+        )
 
     async def up_to(self, end: int) -> None:
         """Fold all records below this offset.
@@ -64,6 +74,7 @@ class Refold(Generic[S]):
         number = self._at.partition
         await self._load(batch)
         after: dict[str, S] = {}
+        folded: dict[str, list[int]] = {}
         for record in batch:
             before = after[record.key] if record.key in after else self._states[number, record.key]
             try:
@@ -71,8 +82,10 @@ class Refold(Generic[S]):
             except Undecodable as undecodable:
                 await self._check_passed(record, undecodable)
             else:
+                folded.setdefault(record.key, []).append(record.offset)
                 self._on_outputs(record, outputs)
-        changes: dict[str, bytes | None] = {LIVE: b"1"}
+        changes = self._archiver.note_batch(folded) if self._archiver else {}
+        changes[LIVE] = b"1"
         for key, state in after.items():
             changes.update(self._consumer.dump(key, self._states[number, key], state))
         await self._store.commit(self._owner, [Write(number, self.position, offset, changes)])
@@ -80,6 +93,11 @@ class Refold(Generic[S]):
         for key, state in after.items():
             self._states[number, key] = state
         self._states.shrink()
+        if self._archiver and self._spared is not None and self._archiver.needs_sweep():
+            async for keys, archiving in self._archiver.sweep(self._spared):
+                await self._store.commit(self._owner, [Write(number, offset, offset, archiving)])
+                for key in keys:
+                    self._states.pop((number, key), None)
 
     async def _load(self, batch: Sequence[Record]) -> None:
         number = self._at.partition
@@ -87,7 +105,10 @@ class Refold(Generic[S]):
         for record in batch:
             records.setdefault(record.key, []).append(record)
         wanted = {key: Wanted(self._states.get((number, key)), some) for key, some in records.items()}
-        for key, state in (await self._consumer.load(wanted, in_parts(self._read))).items():
+        read = in_parts(self._read)
+        if self._archiver is not None:
+            read = await self._archiver.restore(records, read)
+        for key, state in (await self._consumer.load(wanted, read)).items():
             self._states[number, key] = state
 
     async def _read(self, fields: Sequence[str]) -> Sequence[bytes | None]:

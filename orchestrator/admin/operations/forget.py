@@ -22,13 +22,21 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.engine.archive import ARCHIVED
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
+from codeconvoy.workers.runtime.projection.job_index import job_of
 from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN, forgotten_field, head_field
-from codeconvoy.workers.runtime.store.partition_state import MemoryStore, RedisStore, Write, load_live_marks
+from codeconvoy.workers.runtime.store.partition_state import (
+    INDEX,
+    MemoryStore,
+    RedisStore,
+    Write,
+    load_live_marks,
+)
 
 ATTEMPTS = 5
 """Tries to erase a partition's fields, since its process may claim it again meanwhile."""
@@ -134,7 +142,7 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
     return erased
 
 
-async def _erase(store: RedisStore, partition: int, workspace: str, ids: frozenset[str]) -> int:
+async def _fields_of(store: RedisStore, partition: int, workspace: str, ids: frozenset[str]) -> list[str]:
     named = [id_.encode() for id_ in ids]
     fields = [
         name
@@ -145,14 +153,25 @@ async def _erase(store: RedisStore, partition: int, workspace: str, ids: frozens
             or (name.startswith(SENT) and any(encoded_id in raw for encoded_id in named))
         )
     ]
-    if not fields:
+    entries = await store.find(partition, [INDEX])
+    return fields + [name for name in entries if _is_entry_of(name, workspace, ids)]
+
+
+def _is_entry_of(entry: str, workspace: str, ids: frozenset[str]) -> bool:
+    return belongs(entry, workspace, ids) if entry.startswith(ARCHIVED) else job_of(entry) in ids
+
+
+async def _erase(store: RedisStore, partition: int, workspace: str, ids: frozenset[str]) -> int:
+    if not await _fields_of(store, partition, workspace, ids):
         return 0
     # The next owner would write the latest outputs again, those about the workspace as well.
     latest = [name async for name, _ in store.scan(partition, SENT)]
     owner = f"forget/{uuid.uuid4().hex[:12]}"
     offset = await store.take(partition, owner)
+    # Until now, the last owner could archive or restore a state.
+    fields = await _fields_of(store, partition, workspace, ids)
     changes: dict[str, bytes | None] = dict.fromkeys((*fields, *latest))
-    if head_field(workspace) in changes:
+    if head_field(workspace) in changes or ARCHIVED + workspace in changes:
         changes[forgotten_field(workspace)] = b"1"
     await store.commit(owner, [Write(partition, offset, offset, changes)])
     return len(fields)

@@ -1,22 +1,24 @@
 """Rebuilds the projection in Redis from the logs, beside the live one.
 
 A partition at a time: its log is folded into a shadow of the partition's hash. Once both are at the same
-offset they are compared byte for byte, and the shadow takes the place of the live state in one atomic step.
+offset they are compared byte for byte. If they differ, the shadow replaces the live state in one atomic step.
 Readers and the projector go on meanwhile. If there is no live state, or if it has not reached the end of its
 log, the rebuilt one takes its place as it is.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Generic, TypeVar
 
 from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.log_reader import LogReader, Progress
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.bus.dead_letter import skipped_points
+from codeconvoy.workers.runtime.bus.ranges import Progress
+from codeconvoy.workers.runtime.engine.archive import RESIDENT, differing_fields
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
@@ -86,7 +88,9 @@ class _Rebuild(Generic[S]):
         self._log, self._consumer, self._number = log, consumer, partition
         self._live, self._detector = fleet.store(consumer.name), fleet.store(DETECTOR)
         self._shadow = self._live.shadow()
-        self._refold = Refold(log, consumer, partition, self._shadow)
+        self._resident: set[str] = set()
+        """The states that the live hash has. The shadow keeps them, so that they can be compared."""
+        self._refold = Refold(log, consumer, partition, self._shadow, spared=self._resident)
 
     async def run(self) -> Rebuilt:
         await self._shadow.drop(self._number)
@@ -99,6 +103,8 @@ class _Rebuild(Generic[S]):
             if await self._live.put(self._number):
                 return self._result(compared=False)
             live = await self._live.load(self._number, [LIVE])  # it has caught up meanwhile
+        async for name, _ in self._live.scan(self._number, RESIDENT):
+            self._resident.add(name.removeprefix(RESIDENT))
         # The shadow first catches up, so that the live state does not get far ahead of the copy of it.
         await self._fold_to(live.offset)
         there = await self._live.fields(self._number)
@@ -106,9 +112,12 @@ class _Rebuild(Generic[S]):
             # The detector has forgotten the workspace, too, and would refuse all work in the restored one.
             await self._detector.drop(self._number)
         await self._fold_to(int(there[OFFSET]))
-        differing = _differing(there, await self._shadow.fields(self._number))
+        differing = differing_fields(self._consumer, there, await self._shadow.fields(self._number))
+        if not differing:
+            await self._shadow.drop(self._number)
+            return self._result(compared=True)
         for _ in range(ATTEMPTS):
-            ahead = await self._live.switch(self._number, keep_owner=not differing)
+            ahead = await self._live.switch(self._number)
             if ahead is None:
                 return self._result(compared=True, differing=differing)
             await self._fold_to(ahead)
@@ -135,10 +144,3 @@ class _Rebuild(Generic[S]):
             differences=len(differing),
             fields=tuple(differing[:MAX_LISTED]),
         )
-
-
-def _differing(first: Mapping[str, bytes], other: Mapping[str, bytes]) -> list[str]:
-    """Return the fields in which two snapshots of a partition differ, sorted; not those of the engine
-    itself."""
-    names = {name for name in {*first, *other} if not name.startswith("!")}
-    return sorted(name for name in names if first.get(name) != other.get(name))

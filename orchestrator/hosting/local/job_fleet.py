@@ -217,7 +217,7 @@ def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterato
 def _report_resumed(settings: Settings, starting: Collection[str], on_note: OnNote) -> None:
     async def read() -> Sequence[JobState]:
         async with connect(settings, os.environ) as fleet:
-            return await fleet.jobs().jobs()
+            return await fleet.jobs().recent(ended=0)
 
     with _redis_errors():
         jobs = asyncio.run(read())

@@ -336,7 +336,7 @@ class LocalFleet:
                 offsets = [state.offset for state in (await fleet.store(JOBS).load_all(no_fields)).values()]
                 if offsets == self._all_ended_at:  # a long history takes long to list
                     return False
-                if not all(job.ended for job in await fleet.jobs().jobs()):
+                if not all(job.ended for job in await fleet.jobs().recent(ended=0)):
                     return True
         except (Unavailable, RedisError, TimeoutError):
             return True

@@ -74,7 +74,7 @@ async def cancel_job(visit: Visit, form: Form) -> ActionResult:
 
 async def retry_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
-    if (latest := latest_retry(job, await visit.jobs())).job_id != job.job_id:
+    if (latest := latest_retry(job, await visit.family(job))).job_id != job.job_id:
         return ActionResult("This job continues it already.", job_url(latest.job_id), leaves_page=True)
     message = "The job has succeeded: nothing is left to do." if job.ended else "The job goes on."
     retry = partial(Steering.retry, wanted=job.job_id, budget=form.amount("budget"))
@@ -187,9 +187,9 @@ async def drop_goal(visit: Visit, form: Form) -> ActionResult:
 
 
 async def continue_task(visit: Visit, form: Form) -> ActionResult:
-    _, state = await visit.task()
+    job, state = await visit.task()
     task = state.task
-    if (later := continuations(await visit.jobs()).get(task.task_id)) is not None:
+    if (later := continuations(await visit.family(job)).get(task.task_id)) is not None:
         return ActionResult("This job continues it already.", job_url(later.job_id), leaves_page=True)
     if task.round != form.number("round"):
         return ActionResult("It was continued already.", task_url(task))

@@ -20,6 +20,7 @@ from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.runtime.bus.scope import ScopedBus
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.store.partition_state import load_live_marks
 
@@ -88,7 +89,7 @@ class FleetSession:
             raise self._broker_error.with_traceback(None)
 
     async def jobs(self, offsets: ProjectionOffsets) -> Sequence[JobState]:
-        return await self.cached("jobs", offsets.jobs, self.fleet.jobs().jobs)
+        return await self.cached("jobs", offsets.jobs, lambda: jobs_around(self.fleet.jobs()))
 
     async def cached(self, name: Hashable, version: Hashable, read: Callable[[], Awaitable[T]]) -> T:
         """Return what `read` returns. It is called again only for another version."""

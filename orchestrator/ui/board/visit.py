@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_matching
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 LIVE_SECONDS, QUIET_SECONDS = 0.7, 30.0
@@ -65,14 +66,18 @@ class Visit:
         return int(text)
 
     async def jobs(self) -> Sequence[JobState]:
+        """Return the open and the recent jobs, with their families."""
         return await self.session.jobs(self.offsets)
+
+    async def family(self, job: JobState) -> Sequence[JobState]:
+        return await family_of(self.session.fleet.jobs(), job)
 
     async def job(self) -> JobState:
         """Return the job that the URL names: by its id or that of a goal, or by the first characters."""
         wanted = self.given["job"]
-        job = await self.fleet.jobs().job(wanted)
+        job = await self.session.fleet.jobs().job(wanted)  # the session caches archived jobs
         if job is None and len(wanted) >= MIN_ID_CHARS:
-            job = _job_in(await self.jobs(), wanted)
+            job = _job_in(await jobs_matching(self.session.fleet.jobs(), wanted), wanted)
         if job is None or job.spec is None:
             remedy = "If it was just submitted, it will appear here"
             raise NotFound("job", f"there is no job {wanted!r}", remedy)

@@ -166,7 +166,7 @@ async def follow_all(fleet: Fleet, since: int, stop: asyncio.Event) -> None:
     while os.environ.get(VARIABLE) and not stop.is_set():
         await sleep_unless(stop, FLEET_POLL_SECONDS)
         with suppress(Unavailable, RedisError):  # the fleet reports its outages itself
-            for job in await fleet.jobs().jobs():
+            for job in await fleet.jobs().recent():
                 if job.updated_at >= since:
                     notifier.update(job, is_new=True)
     await notifier.finish()

@@ -118,7 +118,7 @@ async def _report_resumed(fleet: Fleet, roles: Sequence[str], began: int, consol
     try:
         if not await is_projected(fleet):
             return False
-        earlier = [job for job in await fleet.jobs().jobs() if job.submitted_at < began]
+        earlier = [job for job in await fleet.jobs().recent(ended=0) if job.submitted_at < began]
     except Unavailable:  # the processes report it, and wait for Redis, too
         return False
     for line in resumed_jobs(earlier, roles):
@@ -129,7 +129,7 @@ async def _report_resumed(fleet: Fleet, roles: Sequence[str], began: int, consol
 async def _report_open(fleet: Fleet, console: Console) -> None:
     with suppress(Unavailable, RedisError, OSError):  # Redis or the terminal may be gone
         async with asyncio.timeout(_LIST_SECONDS):
-            jobs = await fleet.jobs().jobs()
+            jobs = await fleet.jobs().recent(ended=0)
         for line in open_job_lines(jobs):
             console.print(line, soft_wrap=True)
 

@@ -29,6 +29,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
 LAUNCH_SECONDS = 600.0
 
@@ -133,7 +134,7 @@ class Delegate(AsyncClient):
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
         async with self._continuing, self._control.visit() as visit:
             job, task = await self._find_own(visit, task_or_job, prefers_task=True)
-            known = job_with_text(job, task, text, await visit.fleet.jobs().jobs())
+            known = job_with_text(job, task, text, await jobs_for_task(visit.fleet.jobs(), job.job_id))
             return known or await self.tell(task_or_job, text), bool(known)
 
     @override
@@ -160,7 +161,8 @@ class Delegate(AsyncClient):
                 await steering.wait_for_end(continuation.job_id)
                 continuation = await steering.retry(continuation.job_id)
             if (successor := continuation.successor) is not None:
-                jobs, limit = await steering.fleet.jobs().jobs(), self._defaults.read()[1].budget
+                jobs = await family_of(steering.fleet.jobs(), continuation.job)
+                limit = self._defaults.read()[1].budget
                 successor = delegated_successor(successor, continuation.job, jobs, limit)
             return replace(continuation, successor=successor)
 

@@ -24,6 +24,7 @@ from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
 from codeconvoy.workers.source_code.charset import as_utf_8
 
@@ -62,12 +63,13 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
 
     If jobs have named their workspaces, none is the latest, so only one of them may have changed the file.
     """
-    views = [view for name in names if (view := await workspaces.view(name)) is not None]
+    views = [view for view in await read_each(workspaces.view, names) if view is not None]
+    histories = await read_each(workspaces.changes, [view.name for view in views])
     ranked, has_named = [], False
-    for view in views:
+    for view, changes in zip(views, histories, strict=True):
         stems = tuple(workspace_for(views[0].base.repository, ref) for ref in ("HEAD", view.base.ref))
         has_named |= not view.name.startswith(stems)
-        own = (change for change in await workspaces.changes(view.name) if not change.commit)
+        own = (change for change in changes if not change.commit)
         ranks = ((any(file.path == path for file in change.files), change.timestamp) for change in own)
         ranked.append((max(ranks, default=(False, 0)), view.name))
     changers = sum(has_changed for (has_changed, _), _ in ranked)

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -47,7 +47,6 @@ from codeconvoy.workers.runtime.projection.projector import (
     WorkspaceProjector,
 )
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
-from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore
 from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
@@ -132,11 +131,11 @@ class MemoryFleet:
 
     def workspaces(self) -> StoredWorkspaces:
         log = RecordReader(self.bus.another().reader(), CODEC, self.topics)
-        fields = StoredFields(self.store(WORKSPACES))
+        fields = self.projection(WORKSPACES)
         return StoredWorkspaces(fields, Contents(log, self.blobs), self.topics.partitions)
 
     def jobs(self) -> StoredJobs:
-        return StoredJobs(StoredFields(self.store(JOBS)), self.topics.partitions)
+        return StoredJobs(self.projection(JOBS), self.topics.partitions)
 
     @asynccontextmanager
     async def running(self, without: str = "", services: Sequence[str] = ()) -> AsyncIterator["MemoryFleet"]:
@@ -199,7 +198,7 @@ class MemoryFleet:
         )
 
     def projection(self, name):
-        return StoredFields(self.store(name))
+        return replace(self.connect().projection(name), used_partitions=None)
 
     def records(self):
         return self.connect().records()

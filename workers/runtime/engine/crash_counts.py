@@ -93,7 +93,7 @@ class RedisAttempts(Attempts):
         """One request, whatever the number of partitions."""
         by_partition = _by_partition(starts)
         calls = [
-            (self._key(partition), [KEEP_SECONDS, _encode(UNSUSPECTED), *offsets])
+            ([self._key(partition)], [KEEP_SECONDS, _encode(UNSUSPECTED), *offsets])
             for partition, offsets in by_partition.items()
         ]
         answers = await run_script(self._redis, self._begin, calls)

@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
 
+from typing_extensions import override
+
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
@@ -75,6 +77,18 @@ class FoldConsumer(Protocol[S]):
         ...
 
 
+class Silent(FoldConsumer[S]):
+    """The base of the projections: a fold that writes nothing and waits for nothing."""
+
+    @override
+    def wait(self, state: S) -> int | None:
+        return None
+
+    @override
+    def due(self, key: str, state: S, now: int) -> Sequence[Outgoing]:
+        return ()
+
+
 def not_loaded(wanted: Mapping[str, Wanted[S]]) -> Sequence[str]:
     """Return the keys without a state in memory, for a consumer that loads its states whole."""
     return [key for key, request in wanted.items() if request.state is None]
@@ -100,6 +114,8 @@ class FoldLimits:
     """Outputs up to this age are written again if a broker may have lost them."""
     report_again_seconds: float = 30.0
     """Write the fact about an expired wait again if it has not come back after this time."""
+    sweep_seconds: float = 30.0
+    """Look for idle states this often, even if their number has not grown."""
     tick_seconds: float = 1.0
     skip_check_seconds: float = 2.0
     idle_seconds: float = 4.0

@@ -89,6 +89,7 @@ class FoldEngine(Generic[S]):
                 self._states.forget(number)
             await consumer.close()
             await producer.close()
+            await self._states.close()
 
     async def _turn(self, stop: asyncio.Event, consumer: Consumer, producer: Producer) -> None:
         context, limits = self._context, self._limits
@@ -106,6 +107,7 @@ class FoldEngine(Generic[S]):
                 await self._try_skip(consumer, batches)
             with self._commit_seconds.time() if batches else nullcontext():
                 await self._write(producer, batches)
+            await self._states.archive()
             context.health.turned(progressed=bool(batches), behind=bool(records))
             if batches:
                 self._active_at = began
@@ -115,7 +117,9 @@ class FoldEngine(Generic[S]):
 
     def _poll_seconds(self, now: float) -> float:
         limits = self._limits
-        is_waiting = self._stops or any(partition.due for partition in self._partitions.values())
+        is_waiting = self._stops or any(
+            partition.due or partition.sweep for partition in self._partitions.values()
+        )
         if is_waiting or now - self._active_at < limits.idle_seconds:
             return limits.poll_seconds
         return max(limits.poll_seconds, limits.idle_seconds)
@@ -212,7 +216,7 @@ class FoldEngine(Generic[S]):
             state, outputs = self._declared.step(before, record, now)
         batch.before.setdefault(key, before)
         batch.states[key] = state
-        batch.records += 1
+        batch.offsets.setdefault(key, []).append(record.offset)
         if key in partition.reported and self._declared.wait(state) != partition.reported[key][0]:
             del partition.reported[key]  # its fact has come back: the next wait may be until the same time
         if is_live:
@@ -277,7 +281,8 @@ class FoldEngine(Generic[S]):
                 await self._states.show_waiting(partition)
             # Readers can't tell an empty log from a state that was lost, unless this is marked.
             is_new = partition.needs_mark(batch.position)
-            if is_new or batch.outputs or batch.again or batch.position > partition.position:
+            has_moved = batch.outputs or batch.again or batch.position > partition.position
+            if is_new or has_moved or partition.recent.has_expired(self._now()):
                 batches[number] = batch
         await self._commit(consumer)
         self._metrics.lag.set(sum((await consumer.lag()).values()))

@@ -1,10 +1,11 @@
 """The state of one partition in the fold engine, and of one turn of its loop."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.archiver import Archiver, FieldChanges
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
 from codeconvoy.workers.runtime.engine.recent_outputs import RecentOutputs
 
@@ -41,6 +42,10 @@ class Partition:
     stopped_at: int | None = None
     unobserved: Sequence[str] | None = None
     """Keys of waiting states that the observer is still to be given; None: the partition is not live yet."""
+    archiver: Archiver | None = None
+    sweep: AsyncIterator[tuple[list[str], FieldChanges]] | None = None
+    """The remaining steps of the archiver's sweep."""
+    swept_at: float = 0.0
 
     def take_over(self, name: str, value: bytes) -> None:
         if name.startswith(DUE):
@@ -51,6 +56,8 @@ class Partition:
         elif name == LAST:
             offset, _, timestamp = value.decode().partition(":")
             self.last = int(offset), int(timestamp)
+        elif self.archiver is not None:
+            self.archiver.take_over(name, value)
 
     def needs_mark(self, position: int) -> bool:
         """Whether the state at this offset is the first that readers may be given.
@@ -90,6 +97,7 @@ class Batch(Generic[S]):
     outputs: list[Outgoing] = field(default_factory=list)
     again: list[Outgoing] = field(default_factory=list)
     """Outputs that were written before, and are written once more."""
-    records: int = 0
+    offsets: dict[str, list[int]] = field(default_factory=dict)
+    """The offsets of the folded records, by key."""
     last: Record | None = None
     """The record that was folded last."""

@@ -3,16 +3,20 @@
 import asyncio
 import logging
 import uuid
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Generic, TypeVar
 
 import msgspec
 
 from codeconvoy.schemas.errors import PartitionLost, TornState
-from codeconvoy.workers.runtime.bus.protocol import Committed, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import Committed, Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.ranges import read_range
+from codeconvoy.workers.runtime.engine.archive import ArchivingFold
+from codeconvoy.workers.runtime.engine.archiver import Archiver
 from codeconvoy.workers.runtime.engine.context import EngineContext
-from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits, Observer, Wanted
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits, Observer, Silent, Wanted
 from codeconvoy.workers.runtime.engine.fold_partition import LAST, Batch, Partition
 from codeconvoy.workers.runtime.engine.recent_outputs import RecentOutputs
 from codeconvoy.workers.runtime.engine.start_offsets import readable, watermarks
@@ -41,6 +45,8 @@ class FoldStates(Generic[S]):
         self._owner = f"{context.instance}/{uuid.uuid4().hex[:12]}"
         self._cache = StateCache[S](limits.states, limits.state_bytes, fold.weigh)
         self.partitions: dict[int, Partition] = {}
+        self._reader: Reader | None = None
+        self._reading = asyncio.Lock()
 
     async def take(
         self, committed: Mapping[TopicPartition, Committed | None]
@@ -59,14 +65,44 @@ class FoldStates(Generic[S]):
                 starts[at] = position = await self._store.take(at.partition, self._owner)
             live_from = max(min(offsets.offset, end) if offsets else 0, position)
             partition = Partition(at, position, live_from, RecentOutputs(self._limits.resend_seconds), end)
-            async for name, value in self._store.scan(at.partition, "!"):
-                partition.take_over(name, value)
+            await self._take_over(partition)
             if partition.last is not None and partition.last[0] >= limits[at][0]:
                 starts[at] = partition.last[0]  # read again, to check that it is still the same
             self.forget(at.partition)
             self.partitions[at.partition] = partition
             logger.info("assigned %s/%s from %s, live at %s", at.topic, at.partition, position, live_from)
         return readable(starts, limits)
+
+    async def _take_over(self, partition: Partition) -> None:
+        """Read the engine's own fields, as the last owner has left them."""
+        number = partition.at.partition
+        if isinstance(self._fold, ArchivingFold):
+            partition.archiver = Archiver(self._fold, self._store, number, self._read_log)
+        elif isinstance(self._fold, Silent):  # its hash grows with history, and has no waits or outputs
+            if (last := (await self._store.load(number, [LAST])).fields[0]) is not None:
+                partition.take_over(LAST, last)
+            return
+        async with self._discarding_damage(number):
+            async for name, value in self._store.scan(number, "!"):
+                partition.take_over(name, value)
+
+    async def _read_log(self, at: TopicPartition, start: int, end: int) -> AsyncIterator[Record]:
+        async with self._reading:
+            self._reader = self._reader or self._context.bus.reader()
+            async for record in read_range(self._reader, at, start, end):
+                yield record
+
+    async def close(self) -> None:
+        if self._reader is not None:
+            await self._reader.close()
+
+    @asynccontextmanager
+    async def _discarding_damage(self, number: int) -> AsyncIterator[None]:
+        try:
+            yield
+        except (TornState, msgspec.DecodeError) as damage:
+            await self.discard(number)
+            raise PartitionLost(f"partition {number}: {damage}") from damage
 
     async def update_ends(self) -> None:
         """Ask again for the ends that partitions have yet to reach. A broker that has lost its last records
@@ -102,11 +138,11 @@ class FoldStates(Generic[S]):
         """
         number = partition.at.partition
         wanted = {key: Wanted(self._cache.get((number, key)), some) for key, some in records.items()}
-        try:
-            states = await self._fold.load(wanted, in_parts(partial(self.read, partition)))
-        except (TornState, msgspec.DecodeError) as damage:
-            await self.discard(number)
-            raise PartitionLost(f"partition {number}: {damage}") from damage
+        read = in_parts(partial(self.read, partition))
+        async with self._discarding_damage(number):
+            if partition.archiver is not None:
+                read = await partition.archiver.restore(records, read)
+            states = await self._fold.load(wanted, read)
         for key, state in states.items():
             self._cache[number, key] = state
 
@@ -149,14 +185,14 @@ class FoldStates(Generic[S]):
             partition.is_marked |= partition.needs_mark(batch.position)
             for key, state in batch.states.items():
                 self._cache[number, key] = state
-            self._context.metrics.records.inc(batch.records)
+            self._context.metrics.records.inc(sum(map(len, batch.offsets.values())))
         self._cache.shrink()
         if self._observer is not None and changed:
             await self._observer.stored(changed)
 
     def _changes(self, number: int, batch: Batch[S]) -> Mapping[str, bytes | None]:
         partition = self.partitions[number]
-        changes: dict[str, bytes | None] = {}
+        changes = partition.archiver.note_batch(batch.offsets) if partition.archiver else {}
         for key, state in batch.states.items():
             changes.update(self._fold.dump(key, batch.before[key], state))
             changes.update(partition.note_wait(key, self._fold.wait(state)))
@@ -166,6 +202,30 @@ class FoldStates(Generic[S]):
             changes[LAST] = f"{batch.last.offset}:{batch.last.timestamp}".encode()
         changes.update(partition.recent.add(batch.outputs, self._context.now()))
         return changes
+
+    async def archive(self) -> None:
+        """Archive idle states: one step in each partition, or all steps while it is being rebuilt."""
+        now = asyncio.get_running_loop().time()
+        for number, partition in self.partitions.items():
+            archiver = partition.archiver
+            is_overdue = now - partition.swept_at >= self._limits.sweep_seconds
+            if archiver and partition.sweep is None and archiver.needs_sweep(is_overdue=is_overdue):
+                partition.sweep = archiver.sweep(partition.due)
+                partition.swept_at = now
+            while partition.sweep is not None:
+                async with self._discarding_damage(number):
+                    step = await anext(partition.sweep, None)
+                if step is None:
+                    partition.sweep = None
+                    break
+                keys, changes = step
+                await self._store.commit(
+                    self._owner, [Write(number, partition.position, partition.position, changes)]
+                )
+                for key in keys:
+                    self._cache.pop((number, key), None)
+                if partition.is_marked:
+                    break
 
     async def show_waiting(self, partition: Partition) -> None:
         """Give the observer the states that were waiting when the partition went live, some at a time.

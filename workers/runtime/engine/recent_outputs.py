@@ -55,6 +55,9 @@ class RecentOutputs:
             for topic, key, value, headers, partition in batch.outputs
         ]
 
+    def has_expired(self, now: int) -> bool:
+        return bool(self._kept) and self._kept[0][1] + self._milliseconds <= now
+
     def add(self, outputs: Sequence[Outgoing], now: int) -> dict[str, bytes | None]:
         """Return the fields that keep these outputs, and those that have become too old (None)."""
         changes: dict[str, bytes | None] = {}
@@ -70,7 +73,7 @@ class RecentOutputs:
             changes[f"{PREFIX}{number}"] = raw
             self._kept.append((number, now, len(raw)))
             self._bytes += len(raw)
-        while self._kept and (self._bytes > MAX_BYTES or self._kept[0][1] + self._milliseconds <= now):
+        while self._bytes > MAX_BYTES or self.has_expired(now):
             number, _, size = self._kept.popleft()
             self._bytes -= size
             changes[f"{PREFIX}{number}"] = None

@@ -19,6 +19,7 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.job.campaign.progress import Campaign
 from codeconvoy.schemas.job.state import JobState, TaskState, Unit, restored
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.persistent_map import PersistentMap
@@ -57,6 +58,22 @@ _pack = msgspec.msgpack.encode
 
 def job_field(job_id: str) -> str:
     return _HEADER + job_id
+
+
+class JobHeader(msgspec.Struct, frozen=True):
+    """The part of the header that shows whether a job is open or recent."""
+
+    facts: int
+    status: JobStatus
+    updated_at: int
+
+    @property
+    def is_open(self) -> bool:
+        return self.facts > 0 and not self.status.ended
+
+
+def header_in(raw: bytes) -> JobHeader:
+    return decoding.from_msgpack(raw, type=JobHeader)
 
 
 def ledger_field(job_id: str) -> str:

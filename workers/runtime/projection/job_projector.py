@@ -11,21 +11,31 @@ from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import decoded
-from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
+from codeconvoy.workers.runtime.engine.archive import ArchivingFold
+from codeconvoy.workers.runtime.engine.fold_consumer import Silent, Wanted, not_loaded
+from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.runtime.projection import job_layout as job_states
-from codeconvoy.workers.runtime.projection.projector import Silent
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
 JOBS = "jobs"
 """The name of the projection: part of its Redis keys and group."""
 
 
-class JobConsumer(FoldConsumer[JobState]):
+class JobConsumer(ArchivingFold[JobState]):
     """Base of the consumers of `jobs`, which all store a job's state in the same fields."""
 
     def __init__(self, codec: Codec, topics: Topics) -> None:
         self._codec, self._topics = codec, topics
         self.topic = topics.jobs
+        self.partitions = topics.partitions
+
+    @override
+    def key_of(self, field: str) -> str | None:
+        return job_states.key_of(field) if field[1] == ":" else None
+
+    @override
+    def shows_open_work(self, field: str, value: bytes) -> bool:
+        return field.startswith(job_states.job_field("")) and job_states.header_in(value).is_open
 
     @override
     def empty(self, key: str) -> JobState:
@@ -48,6 +58,10 @@ class JobProjector(JobConsumer, Silent[JobState]):
     """The projection of jobs."""
 
     name = JOBS
+
+    @override
+    def dump(self, key: str, before: JobState | None, after: JobState) -> Mapping[str, bytes | None]:
+        return {**super().dump(key, before, after), **job_index.dump(before, after)}
 
     @override
     def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:

@@ -1,7 +1,8 @@
 """Reads jobs from the projection."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from heapq import nlargest
 
 from typing_extensions import override
 
@@ -11,8 +12,12 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.runtime.projection import job_layout as job_states
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
+from codeconvoy.workers.runtime.projection.job_index import JobSummary
+from codeconvoy.workers.runtime.projection.job_search import latest_first
+from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS, Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import Fields, StoredFields
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
@@ -32,11 +37,30 @@ class StoredJobs(Jobs):
 
     @override
     async def jobs(self) -> Sequence[JobState]:
-        names = await self.fields.scan(self.partitions, job_states.job_field(""))
-        states = [await self.job(job_states.key_of(name)) for name in names]
-        # Older workers have reported on tasks without a job, under an empty id.
-        jobs = [job for job in states if job is not None and job.job_id]
-        return sorted(jobs, key=lambda job: (job.submitted_at, job.job_id), reverse=True)
+        return await self.load(await self.summaries())
+
+    @override
+    async def summaries(self) -> Mapping[str, JobSummary]:
+        entries = await self.fields.find(self.partitions, [job_index.SUMMARY])
+        found = ((job_index.job_of(name), job_index.summary_in(raw)) for name, raw in entries.items())
+        return dict(sorted(found, key=lambda pair: (pair[1].submitted_at, pair[0]), reverse=True))
+
+    @override
+    async def load(self, job_ids: Iterable[str]) -> Sequence[JobState]:
+        return latest_first(filter(None, await read_each(self.job, [*filter(None, job_ids)])))
+
+    @override
+    async def recent(self, ended: int = RECENT_JOBS) -> Sequence[JobState]:
+        stored = await self.fields.scan(self.partitions, job_states.job_field(""))
+        headers = {job_states.key_of(name): job_states.header_in(raw) for name, raw in stored.items()}
+        ends = [(header.updated_at, job_id) for job_id, header in headers.items() if header.status.ended]
+        job_ids = [job_id for job_id, header in headers.items() if header.is_open]
+        return await self.load(job_ids + [job_id for _, job_id in nlargest(ended, ends)])
+
+    @override
+    async def find(self, prefixes: Sequence[str], limit: int | None = None) -> Sequence[str]:
+        entries = await self.fields.find(self.partitions, prefixes, limit) if prefixes else {}
+        return list(dict.fromkeys(map(job_index.job_of, sorted(entries))))
 
     @override
     async def spec(self, job_id: str) -> JobSpec | None:
@@ -60,11 +84,12 @@ class StoredJobs(Jobs):
             [job_states.ledger_field(job_id)],
             lambda offset, _: offset > after,
             f"offset {after} of jobs",
+            key=job_id,
         )
         return job_states.ledger_in(raw)
 
     def _reading(self, job_id: str) -> ReadFields:
         async def read(names: Sequence[str]) -> Fields:
-            return await self.fields.read(partition_of(job_id, self.partitions), names)
+            return await self.fields.read(partition_of(job_id, self.partitions), names, key=job_id)
 
         return read

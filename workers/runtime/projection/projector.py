@@ -5,7 +5,6 @@ for a while (see `contents`).
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 from typing_extensions import override
@@ -20,8 +19,8 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import ReadAhead, decoded
 from codeconvoy.workers.runtime.engine.fold_consumer import (
     Changes,
-    FoldConsumer,
     Observer,
+    Silent,
     Wanted,
     not_loaded,
 )
@@ -44,20 +43,7 @@ MAX_RESULTS = 20
 STORED_BYTES = 300
 """About what the results of a task take in memory."""
 
-S = TypeVar("S")
 _pack = msgspec.msgpack.encode
-
-
-class Silent(FoldConsumer[S]):
-    """The base of the projections: a fold that writes nothing and waits for nothing."""
-
-    @override
-    def wait(self, state: S) -> int | None:
-        return None
-
-    @override
-    def due(self, key: str, state: S, now: int) -> Sequence[Outgoing]:
-        return ()
 
 
 class ProjectedWorkspace(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,7 +55,7 @@ class ProjectedWorkspace(msgspec.Struct, frozen=True, kw_only=True):
     """Paths with what they held before."""
 
 
-class WorkspaceProjector(Silent[ProjectedWorkspace]):
+class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Silent[ProjectedWorkspace]):
     """The projection of workspaces."""
 
     name = WORKSPACES
@@ -77,6 +63,12 @@ class WorkspaceProjector(Silent[ProjectedWorkspace]):
     def __init__(self, codec: Codec, topics: Topics) -> None:
         self._proposals = ReadAhead(codec, ProposalRecord)
         self.topic = topics.proposals
+        self.partitions = topics.partitions
+
+    @override
+    def is_kept(self, field: str) -> bool:
+        # A job that names no workspace reads the heads of all earlier ones of its ref.
+        return field.startswith(workspace_fields.head_field(""))
 
     @override
     def empty(self, key: str) -> ProjectedWorkspace:

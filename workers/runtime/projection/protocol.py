@@ -4,7 +4,7 @@ A snapshot is read at one moment and names its contents, which never change. The
 behind `proposals`; a reader that must see a change names it, and waits.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -21,6 +21,10 @@ from codeconvoy.schemas.proposals import IN_GIT, UNKNOWN_START, ProposalRecord, 
 from codeconvoy.schemas.results import Imported, Published
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys
 from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round, Workspace
+from codeconvoy.workers.runtime.projection.job_index import JobSummary
+
+RECENT_JOBS = 100
+"""The ended jobs that overviews show."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,7 +205,26 @@ class Jobs(Protocol):
         ...
 
     async def jobs(self) -> Sequence[JobState]:
-        """Return all jobs, the latest first."""
+        """Return all jobs, the latest first. That reads all history: `job_search` has cheaper ways."""
+        ...
+
+    async def summaries(self) -> Mapping[str, JobSummary]:
+        """Return the summaries of all jobs by id, the latest first. No log is read."""
+        ...
+
+    async def load(self, job_ids: Iterable[str]) -> Sequence[JobState]:
+        """Return those of the jobs that exist, the latest first."""
+        ...
+
+    async def recent(self, ended: int = RECENT_JOBS) -> Sequence[JobState]:
+        """Return the open jobs, and up to `ended` of those that have ended last; the latest first."""
+        ...
+
+    async def find(self, prefixes: Sequence[str], limit: int | None = None) -> Sequence[str]:
+        """Return the ids of the jobs with such entries in `job_index`, in the order of the entries.
+
+        `limit` applies to each prefix in each partition.
+        """
         ...
 
     async def spec(self, job_id: str) -> JobSpec | None:

@@ -2,11 +2,13 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import ReadDenied, Unavailable
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Reader, TopicPartition
+from codeconvoy.workers.runtime.engine.archive import ARCHIVED, RESIDENT, archived_in
+from codeconvoy.workers.runtime.projection.archive_reader import ArchiveReader
 from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, StateStore, load_live_marks
 
 WAIT_SECONDS = 30.0
@@ -28,6 +30,10 @@ class StoredFields:
     """How long a read waits."""
     used_partitions: Callable[[], Awaitable[set[int]]] | None = None
     """Returns the partitions that are known to have records. They tell a lost projection from a new fleet."""
+    archive: ArchiveReader | None = None
+    request_restore: Callable[[str], Awaitable[None]] | None = None
+    """Makes the projector restore a state, if this process has no right to read the log."""
+    _restoring: asyncio.Lock = field(default_factory=asyncio.Lock, init=False, compare=False)
 
     async def read(
         self,
@@ -35,6 +41,8 @@ class StoredFields:
         names: Sequence[str],
         is_enough: Callable[[int, Fields], bool] = lambda offset, fields: True,
         wanted: str = "the end of the log",
+        *,
+        key: str | None = None,
     ) -> Fields:
         """Fields of a partition, all as of one moment.
 
@@ -43,6 +51,7 @@ class StoredFields:
             names: of the fields.
             is_enough: whether the projection is far enough, by the next offset that it reads and the fields.
             wanted: what that is, for the message.
+            key: the state that the fields are part of, if it may be archived.
 
         Raises:
             Unavailable: it does not get so far in time, or Redis can't be reached.
@@ -51,7 +60,10 @@ class StoredFields:
 
         async def load() -> Fields | None:
             nonlocal is_live
-            loaded = await self.store.load(partition, (LIVE, *names))
+            if key is None:
+                loaded = await self.store.load(partition, (LIVE, *names))
+            else:
+                loaded = await self._load_state(partition, key, names)
             is_live, fields = loaded.fields[0] is not None, loaded.fields[1:]
             return fields if is_live and is_enough(loaded.offset, fields) else None
 
@@ -64,22 +76,73 @@ class StoredFields:
         )
         raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
 
+    async def _load_state(self, partition: int, key: str, names: Sequence[str]) -> Loaded:
+        """Load the live mark and some fields of a state, from the log if it is archived."""
+        asked = (LIVE, *names, RESIDENT + key)
+        loaded = await self.store.load(partition, asked)
+        if loaded.fields[-1] is None and self.archive is not None:
+            loaded = await self.store.load(partition, (*asked, ARCHIVED + key))
+            live, *_, resident, archived = loaded.fields
+            if live is not None and resident is None and archived is not None:
+                try:
+                    fields = await self.archive.read(partition, key, archived_in(archived), names)
+                    loaded = replace(loaded, fields=(live, *fields))
+                except ReadDenied as denied:
+                    loaded = await self._load_restored(partition, key, asked, denied)
+        return replace(loaded, fields=loaded.fields[: 1 + len(names)])
+
+    async def _load_restored(
+        self, partition: int, key: str, asked: Sequence[str], denied: ReadDenied
+    ) -> Loaded:
+        async def load() -> Loaded | None:
+            loaded = await self.store.load(partition, asked)
+            return loaded if loaded.fields[-1] is not None else None
+
+        if self.request_restore is not None:
+            async with self._restoring:  # one at a time, or the later states would displace the first
+                await self.request_restore(key)
+                if (loaded := await poll(load, PAUSES, self.seconds)) is not None:
+                    return loaded
+        raise Unavailable("Kafka", str(denied), "Grant the right: `convoy acl` lists what each process needs")
+
     async def scan(self, partitions: int, prefix: str) -> Mapping[str, bytes]:
-        """Return the fields whose names start with the prefix. `partitions` is the partition count.
+        """Return the fields that start with the prefix, without those of archived states.
 
         Raises:
-            Unavailable: a partition is not rebuilt in time, or is lost during the scan.
+            Unavailable: one of the `partitions` is not rebuilt in time, or is lost during the scan.
         """
+
+        async def read(partition: int) -> Mapping[str, bytes]:
+            return {name: value async for name, value in self.store.scan(partition, prefix)}
+
+        return await self._collect(partitions, read)
+
+    async def find(
+        self, partitions: int, prefixes: Sequence[str], limit: int | None = None
+    ) -> Mapping[str, bytes]:
+        """Return the entries of the index with these prefixes, at most `limit` for each in each partition.
+
+        Raises:
+            Unavailable: as for `scan`.
+        """
+        return await self._collect(partitions, lambda partition: self.store.find(partition, prefixes, limit))
+
+    async def _collect(
+        self, partitions: int, read: Callable[[int], Awaitable[Mapping[str, bytes]]]
+    ) -> Mapping[str, bytes]:
         marks = await load_live_marks(self.store, partitions)
         unused = {partition for partition, mark in marks.items() if mark == _ABSENT}
         if unused and self.used_partitions is not None:
             unused -= await self.used_partitions()
+        used = sorted(marks.keys() - unused)
         fields: dict[str, bytes] = {}
-        for partition in sorted(marks.keys() - unused):
-            await self.read(partition, ())
-            fields |= {name: value async for name, value in self.store.scan(partition, prefix)}
-            if (await self.store.load(partition, (LIVE,))).fields[0] is None:
-                raise Unavailable("projection", "Redis has lost it, and it is being rebuilt", "Try again")
+        for partition in used:
+            if marks[partition].fields[0] is None:
+                await self.read(partition, ())
+            fields |= await read(partition)
+        marks = await load_live_marks(self.store, partitions)
+        if any(marks[partition].fields[0] is None for partition in used):
+            raise Unavailable("projection", "Redis has lost it, and it is being rebuilt", "Try again")
         return fields
 
 

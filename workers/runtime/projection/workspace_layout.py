@@ -12,11 +12,13 @@ A missing field is cached as a default value, which is never written.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
+from typing_extensions import override
 
 from codeconvoy.schemas import decoding
+from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.landing import RequiredKeys, required_keys
@@ -34,6 +36,7 @@ from codeconvoy.schemas.workspace.state import (
     Workspace,
 )
 from codeconvoy.workers.runtime.bus.records import ReadAhead
+from codeconvoy.workers.runtime.engine.archive import ArchivingFold
 from codeconvoy.workers.runtime.engine.fold_consumer import Wanted
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
@@ -41,6 +44,8 @@ _HEAD = "w:"
 FORGOTTEN = "forgotten:"
 PART_BYTES = 500
 """About what a path, name, round or job takes in memory."""
+
+S = TypeVar("S")
 
 
 class _Part(NamedTuple):
@@ -69,6 +74,25 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     changes: int = 0
     published: Published | None = None
     gate: GateState = NEW_GATE
+
+
+class WorkspaceFold(ArchivingFold[S]):
+    """Base of the consumers of `proposals`, which all store a workspace in these fields."""
+
+    @override
+    def key_of(self, field: str) -> str | None:
+        return field[2:].partition(":")[0] if field[1] == ":" else None
+
+    @override
+    def shows_open_work(self, field: str, value: bytes) -> bool:
+        if not field.startswith("r:"):
+            return False
+        known = round_in(value)  # a job's rounds are deleted when it ends
+        return bool(known.job_id) or known.answer is None or is_conflict(known.answer)
+
+
+def is_conflict(answer: Answer) -> bool:
+    return answer.kind is AnswerKind.SENT_BACK and not answer.check_output
 
 
 def head_field(workspace: str) -> str:

@@ -12,6 +12,7 @@ from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.workspace.landing import RequiredKeys
 from codeconvoy.schemas.workspace.state import File, Round, Workspace
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
 from codeconvoy.workers.runtime.projection import workspace_layout as ws
 from codeconvoy.workers.runtime.projection.contents import Contents
 from codeconvoy.workers.runtime.projection.fields import change_field, change_in, version_field, version_in
@@ -42,7 +43,9 @@ class StoredWorkspaces(Workspaces):
     async def names(self) -> Sequence[str]:
         prefix = ws.head_field("")
         names = [name.removeprefix(prefix) for name in await self.fields.scan(self.partitions, prefix)]
-        return sorted(names)
+        archived = await self.fields.find(self.partitions, [ARCHIVED])
+        names += (name.removeprefix(ARCHIVED) for name, raw in archived.items() if archived_in(raw).kept)
+        return sorted(set(names))
 
     @override
     async def view(self, workspace: str) -> WorkspaceView | None:
@@ -61,7 +64,7 @@ class StoredWorkspaces(Workspaces):
 
     @override
     async def is_forgotten(self, workspace: str) -> bool:
-        (mark,) = await self._read(workspace, [ws.forgotten_field(workspace)])
+        (mark,) = await self.fields.read(self._partition(workspace), [ws.forgotten_field(workspace)])
         return mark is not None
 
     @override
@@ -82,6 +85,7 @@ class StoredWorkspaces(Workspaces):
             names,
             lambda _, fields: ws.head_in(fields[0]).changes >= after,
             f"change {after} of {workspace}",
+            key=workspace,
         )
         seen = (_seen(path, ws.file_in(file)) for path, file in zip(paths, files, strict=True))
         return Snapshot(ws.head_in(raw).changes, {file.path: file for file in seen})
@@ -131,7 +135,7 @@ class StoredWorkspaces(Workspaces):
         return partition_of(workspace, self.partitions)
 
     async def _read(self, workspace: str, names: Sequence[str]) -> Fields:
-        return await self.fields.read(self._partition(workspace), names)
+        return await self.fields.read(self._partition(workspace), names, key=workspace)
 
     async def _read_all(self, workspace: str, names: Sequence[str]) -> list[bytes]:
         """Read fields that must exist, unless the projection was lost since their names were read."""

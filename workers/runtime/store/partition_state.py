@@ -3,25 +3,86 @@
 A partition's states and its M live and die together: they are fields of one hash, in one slot.
 A write is refused unless the stored M and owner are the ones that this process knows, so that a
 process that lost the partition, or whose Redis was lost, can't put a stale state over a newer one.
+
+Fields whose names begin with `~` are the partition's index. They grow with history, so they are members of
+a sorted set beside the hash: a scan of the hash does not pass them, and a prefix finds them without a scan.
 """
 
+import asyncio
+import sys
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol, cast
+from typing import Protocol
 
 import msgspec
 from redis.asyncio import Redis
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import PartitionLost
-from codeconvoy.workers.runtime.store.reads import BatchedReads, field_bytes, field_name
+from codeconvoy.workers.runtime.store.reads import (
+    MAX_FIELDS,
+    BatchedReads,
+    Values,
+    batches,
+    field_bytes,
+    field_name,
+)
 from codeconvoy.workers.runtime.store.scripts import run_script, unavailable_on_error
 
 OFFSET = "@offset"
 OWNER = "@owner"
 LIVE = "@live"
+INDEX = "~"
 
-_COMMIT = """
+# A member of the index is a name, the byte 254, and a value. UTF-8 uses neither that byte nor 255.
+_VALUE = b"\xfe"
+_INDEXED = "@indexed"
+_CONNECTIONS = 4
+"""Concurrent loads from the index, each of which takes a connection."""
+
+# If Redis has evicted one of the two keys, the other is worthless: the partition is folded again.
+_PRELUDE = r"""
+if redis.call('HEXISTS', KEYS[1], '@indexed') ~= redis.call('EXISTS', KEYS[2]) then
+  redis.call('UNLINK', KEYS[1], KEYS[2])
+end
+local function is_indexed(name) return string.sub(name, 1, 1) == '~' end
+local function range_of(name) return '[' .. name .. '\254', '(' .. name .. '\255' end
+"""
+
+_TAKE = """
+redis.call('HSET', KEYS[1], '@owner', ARGV[1])
+return redis.call('HGET', KEYS[1], '@offset')
+"""
+
+_LOAD = r"""
+local values = {}
+for i, name in ipairs(ARGV) do
+  if is_indexed(name) then
+    local member = redis.call('ZRANGEBYLEX', KEYS[2], range_of(name))[1]
+    -- The key of a foreign record may contain any byte.
+    local is_found = member and not string.find(name, '\254', 1, true)
+    values[i] = is_found and string.sub(member, #name + 2) or false
+  else
+    values[i] = redis.call('HGET', KEYS[1], name)
+  end
+end
+return values
+"""
+
+_FIND = r"""
+local found = {}
+for _, prefix in ipairs(cmsgpack.unpack(ARGV[2])) do
+  local stop = '(' .. prefix .. '\255'
+  local members = redis.call('ZRANGEBYLEX', KEYS[2], '[' .. prefix, stop, 'LIMIT', 0, ARGV[1])
+  for _, member in ipairs(members) do found[#found + 1] = member end
+end
+return found
+"""
+
+_FIELDS = "return {redis.call('HGETALL', KEYS[1]), redis.call('ZRANGE', KEYS[2], 0, -1)}"
+
+_COMMIT = r"""
 local m = redis.call('HGET', KEYS[1], '@offset') or '0'
 local owner = redis.call('HGET', KEYS[1], '@owner') or ''
 if m ~= ARGV[1] or owner ~= ARGV[2] then return {m, owner} end
@@ -30,31 +91,47 @@ for i, size in ipairs(cmsgpack.unpack(ARGV[5])) do
   given[i] = string.sub(ARGV[6], at, at + size - 1)
   at = at + size
 end
-local last, all = 2 * tonumber(ARGV[4]), #given
+-- A full Redis refuses only the first write of a script, and only if that needs memory.
+redis.call('HSET', KEYS[1], '@offset', ARGV[3])
+local last, all = 2 * tonumber(ARGV[4]), #given - 2 * tonumber(ARGV[7])
 for i = 1, last, 4000 do redis.call('HSET', KEYS[1], unpack(given, i, math.min(i + 3999, last))) end
 for i = last + 1, all, 4000 do redis.call('HDEL', KEYS[1], unpack(given, i, math.min(i + 3999, all))) end
-redis.call('HSET', KEYS[1], '@offset', ARGV[3])
+for i = all + 1, #given, 2 do
+  redis.call('ZREMRANGEBYLEX', KEYS[2], range_of(given[i]))
+  if given[i + 1] ~= '' then redis.call('ZADD', KEYS[2], 0, given[i] .. given[i + 1]) end
+end
+if all < #given then
+  redis.call('HDEL', KEYS[1], '@indexed')
+  if redis.call('EXISTS', KEYS[2]) == 1 then redis.call('HSET', KEYS[1], '@indexed', 1) end
+end
 return {}
 """
 
-_DISCARD = "if redis.call('HGET', KEYS[1], '@owner') == ARGV[1] then redis.call('DEL', KEYS[1]) end"
+_DISCARD = "if redis.call('HGET', KEYS[1], '@owner') == ARGV[1] then redis.call('DEL', KEYS[1], KEYS[2]) end"
 
-_SWITCH = """
+_RENAME = """
+if redis.call('EXISTS', KEYS[3]) == 1 then
+  redis.call('RENAME', KEYS[3], KEYS[1])
+  redis.call('UNLINK', KEYS[2])
+  if redis.call('EXISTS', KEYS[4]) == 1 then redis.call('RENAME', KEYS[4], KEYS[2]) end
+end
+"""
+
+_SWITCH = f"""
 if redis.call('EXISTS', KEYS[1]) == 1 then
   local m = redis.call('HGET', KEYS[1], '@offset') or '0'
-  if m ~= (redis.call('HGET', KEYS[2], '@offset') or '0') then return m end
-  local owner = redis.call('HGET', KEYS[1], '@owner')
-  if owner and ARGV[1] == '1' then redis.call('HSET', KEYS[2], '@owner', owner) end
+  if m ~= (redis.call('HGET', KEYS[3], '@offset') or '0') then return m end
 end
-if redis.call('EXISTS', KEYS[2]) == 1 then redis.call('RENAME', KEYS[2], KEYS[1]) end
+{_RENAME}
 return ''
 """
 
-_PUT = """
+_PUT = f"""
 local m = redis.call('HGET', KEYS[1], '@offset') or '0'
-local ours = redis.call('HGET', KEYS[2], '@offset') or '0'
+local ours = redis.call('HGET', KEYS[3], '@offset')
+if not ours then return redis.error_reply('the rebuilt state was lost') end
 if redis.call('HEXISTS', KEYS[1], '@live') == 1 and tonumber(m) > tonumber(ours) then return 0 end
-redis.call('RENAME', KEYS[2], KEYS[1])
+{_RENAME}
 return 1
 """
 
@@ -93,7 +170,7 @@ class StateStore(Protocol):
         ...
 
     async def load_all(self, wanted: Mapping[int, Sequence[str]]) -> Mapping[int, Loaded]:
-        """Load several partitions. Each is read atomically, but not all at the same moment."""
+        """Load fields outside the index. Each partition is read atomically, but not all at once."""
         ...
 
     async def commit(self, owner: str, writes: Sequence[Write]) -> None:
@@ -109,7 +186,13 @@ class StateStore(Protocol):
         ...
 
     def scan(self, partition: int, prefix: str) -> AsyncIterator[tuple[str, bytes]]:
-        """Yield all fields whose name starts with the prefix."""
+        """Yield all fields whose name starts with the prefix, except those of the index."""
+        ...
+
+    async def find(
+        self, partition: int, prefixes: Sequence[str], limit: int | None = None
+    ) -> Mapping[str, bytes]:
+        """Return the fields of the index that start with these prefixes; for each, the first `limit`."""
         ...
 
     async def fields(self, partition: int) -> Mapping[str, bytes]:
@@ -134,40 +217,52 @@ class RedisStore(StateStore):
         self._redis = redis
         self._prefix, self._name = prefix, name
         self._reads = BatchedReads(redis)
-        self._commit = redis.register_script(_COMMIT)
+        self._loading = asyncio.Semaphore(_CONNECTIONS)
+        self._take = redis.register_script(_PRELUDE + _TAKE)
+        self._load = redis.register_script(_PRELUDE + _LOAD)
+        self._find = redis.register_script(_PRELUDE + _FIND)
+        self._fields = redis.register_script(_PRELUDE + _FIELDS)
+        self._commit = redis.register_script(_PRELUDE + _COMMIT)
         self._discard = redis.register_script(_DISCARD)
-        self._switch, self._put = redis.register_script(_SWITCH), redis.register_script(_PUT)
+        self._switch = redis.register_script(_SWITCH)
+        self._put = redis.register_script(_PUT)
 
     def key(self, partition: int, shadow: bool = False) -> str:
         return state_key(self._prefix, self._name, partition) + (":shadow" if shadow else "")
+
+    def _keys(self, partition: int, shadow: bool = False) -> list[str]:
+        key = self.key(partition, shadow)
+        return [key, f"{key}:index"]
 
     def shadow(self) -> "RedisStore":
         return _ShadowStore(self._redis, self._prefix, self._name)
 
     @override
     async def take(self, partition: int, owner: str) -> int:
-        key = self.key(partition)
         with unavailable_on_error():
-            await self._redis.hset(key, OWNER, owner)
-            offset = await self._redis.hget(key, OFFSET)
-        return int(offset or 0)
+            return int(await self._take(keys=self._keys(partition), args=[owner]) or 0)
 
     @override
     async def load(self, partition: int, fields: Sequence[str]) -> Loaded:
-        return (await self.load_all({partition: fields}))[partition]
+        if not any(name.startswith(INDEX) for name in fields):
+            return (await self.load_all({partition: fields}))[partition]
+        names = [field_bytes(name) for name in (OFFSET, OWNER, *fields)]
+        async with self._loading:
+            with unavailable_on_error():
+                return _loaded(await self._load(keys=self._keys(partition), args=names))
 
     @override
     async def load_all(self, wanted: Mapping[int, Sequence[str]]) -> Mapping[int, Loaded]:
         asked = [(self.key(partition), (OFFSET, OWNER, *fields)) for partition, fields in wanted.items()]
         return {
-            partition: Loaded(int(values[0] or 0), (values[1] or b"").decode(), tuple(values[2:]))
+            partition: _loaded(values)
             for partition, values in zip(wanted, await self._reads.read(asked), strict=True)
         }
 
     @override
     async def commit(self, owner: str, writes: Sequence[Write]) -> None:
         """Commit the writes of any number of partitions in one request."""
-        calls = [(self.key(write.partition), _arguments(owner, write)) for write in writes]
+        calls = [(self._keys(write.partition), _arguments(owner, write)) for write in writes]
         answers = await run_script(self._redis, self._commit, calls)
         for write, answer in zip(writes, answers, strict=True):
             _check_written(owner, write, answer)
@@ -175,7 +270,7 @@ class RedisStore(StateStore):
     @override
     async def discard(self, partition: int, owner: str) -> None:
         with unavailable_on_error():
-            await self._discard(keys=[self.key(partition)], args=[owner])
+            await self._discard(keys=self._keys(partition), args=[owner])
 
     @override
     async def scan(self, partition: int, prefix: str) -> AsyncIterator[tuple[str, bytes]]:
@@ -191,26 +286,39 @@ class RedisStore(StateStore):
     @override
     async def fields(self, partition: int) -> Mapping[str, bytes]:
         with unavailable_on_error():
-            stored = await self._redis.hgetall(self.key(partition))
-        fields = cast("dict[bytes, bytes]", stored)
-        return {field_name(name): value for name, value in fields.items() if name != OWNER.encode()}
+            stored, members = await self._fields(keys=self._keys(partition))
+        fields = zip(map(field_name, stored[::2]), stored[1::2], strict=True)
+        return {name: value for name, value in fields if name not in (OWNER, _INDEXED)} | _entries(members)
+
+    @override
+    async def find(
+        self, partition: int, prefixes: Sequence[str], limit: int | None = None
+    ) -> Mapping[str, bytes]:
+        found: dict[str, bytes] = {}
+        # No name in the index has a surrogate, and Lua's decoder takes only text.
+        texts = [prefix.encode(errors="replace").decode() for prefix in prefixes]
+        for some in batches(texts, MAX_FIELDS):
+            packed = msgspec.msgpack.encode(some)
+            with unavailable_on_error():
+                found |= _entries(await self._find(keys=self._keys(partition), args=[limit or -1, packed]))
+        return found
 
     async def drop(self, partition: int) -> None:
         with unavailable_on_error():
-            await self._redis.delete(self.key(partition))
+            await self._redis.unlink(*self._keys(partition))
 
-    async def switch(self, partition: int, *, keep_owner: bool) -> int | None:
+    async def switch(self, partition: int) -> int | None:
         """Replace the hash with the shadow if both have the same offset; otherwise return the offset to
-        reach. Keep the owner only if both are equal, because it continues from its states in memory."""
-        keys = [self.key(partition), self.key(partition, shadow=True)]
+        reach. The engine that folds the partition then reloads it."""
+        keys = self._keys(partition) + self._keys(partition, shadow=True)
         with unavailable_on_error():
-            answer = await self._switch(keys=keys, args=[int(keep_owner)])
+            answer = await self._switch(keys=keys, args=[])
         return int(answer) if answer else None
 
     async def put(self, partition: int) -> bool:
         """Replace the hash with the shadow, unless the hash is live and ahead: readers never see an older
         state. The engine that folds the partition notices that it has lost it, and reloads it."""
-        keys = [self.key(partition), self.key(partition, shadow=True)]
+        keys = self._keys(partition) + self._keys(partition, shadow=True)
         with unavailable_on_error():
             return bool(await self._put(keys=keys, args=[]))
 
@@ -225,11 +333,28 @@ class _ShadowStore(RedisStore):
 def _arguments(owner: str, write: Write) -> list[str | bytes | int]:
     """Return the arguments of the script that commits. The fields are one of them, with their sizes in
     another: a client takes longer over thousands of arguments than Redis does over cutting one up."""
-    sets = [(field_bytes(name), value) for name, value in write.changes.items() if value is not None]
-    deletes = [field_bytes(name) for name, value in write.changes.items() if value is None]
-    texts = [text for pair in sets for text in pair] + deletes
+    sets: list[bytes] = []
+    deletes: list[bytes] = []
+    entries: list[bytes] = []
+    for name, value in write.changes.items():
+        if name.startswith(INDEX):
+            entries += field_bytes(name), b"" if value is None else _VALUE + value
+        elif value is None:
+            deletes.append(field_bytes(name))
+        else:
+            sets += field_bytes(name), value
+    texts = sets + deletes + entries
     sizes = msgspec.msgpack.encode([len(text) for text in texts])
-    return [str(write.expected), owner, str(write.offset), len(sets), sizes, b"".join(texts)]
+    return [write.expected, owner, write.offset, len(sets) // 2, sizes, b"".join(texts), len(entries) // 2]
+
+
+def _loaded(values: Values) -> Loaded:
+    return Loaded(int(values[0] or 0), (values[1] or b"").decode(), tuple(values[2:]))
+
+
+def _entries(members: Sequence[bytes]) -> dict[str, bytes]:
+    parts = (member.partition(_VALUE) for member in members)
+    return {field_name(name): value for name, _, value in parts}
 
 
 def _check_written(owner: str, write: Write, answer: Sequence[bytes]) -> None:
@@ -292,8 +417,20 @@ class MemoryStore(StateStore):
     @override
     async def scan(self, partition: int, prefix: str) -> AsyncIterator[tuple[str, bytes]]:
         for name, value in list(self._hashes.get(partition, {}).items()):
-            if name.startswith(prefix):
+            if name.startswith(prefix) and not name.startswith(INDEX):
                 yield name, value
+
+    @override
+    async def find(
+        self, partition: int, prefixes: Sequence[str], limit: int | None = None
+    ) -> Mapping[str, bytes]:
+        stored = self._hashes.get(partition, {})
+        names = sorted(name for name in stored if name.startswith(INDEX))
+        ranges = (
+            names[bisect_left(names, start) : bisect_left(names, start + chr(sys.maxunicode))]
+            for start in prefixes
+        )
+        return {name: stored[name] for some in ranges for name in some[:limit]}
 
     @override
     async def fields(self, partition: int) -> Mapping[str, bytes]:

@@ -23,21 +23,21 @@ def unavailable_on_error() -> Iterator[None]:
 
 
 async def run_script(
-    redis: Redis, script: AsyncScript, calls: Sequence[tuple[str, Sequence[str | bytes | int]]]
+    redis: Redis, script: AsyncScript, calls: Sequence[tuple[Sequence[str], Sequence[str | bytes | int]]]
 ) -> list[Any]:
-    """Run a script for these calls (key and arguments) in one request, and return the results.
+    """Run a script for these calls (keys and arguments) in one request, and return the results.
 
     Raises:
         Unavailable: Redis can't be reached or refused a call; others of the calls may have run.
     """
     with unavailable_on_error():
         async with redis.pipeline(transaction=False) as pipeline:
-            for key, args in calls:
-                pipeline.evalsha(script.sha, 1, key, *args)
+            for keys, args in calls:
+                pipeline.evalsha(script.sha, len(keys), *keys, *args)
             answers = await pipeline.execute(raise_on_error=False)
-        for index, (key, args) in enumerate(calls):
+        for index, (keys, args) in enumerate(calls):
             if isinstance(answers[index], NoScriptError):  # Redis was restarted
-                answers[index] = await script(keys=[key], args=args)
+                answers[index] = await script(keys=keys, args=args)
             if isinstance(answers[index], RedisError):
                 raise answers[index]
     return list(answers)

@@ -17,6 +17,10 @@ from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.git.new_commits import describe_new_commits
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
+from codeconvoy.workers.runtime.projection.job_search import (
+    with_families,
+)
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git.kept_changes import KeptChange, KeptChanges, in_flight, is_displacement
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
@@ -27,8 +31,11 @@ MAX_PLAN_BYTES = 500_000
 _PROJECTION_SECONDS = 10.0
 
 
-async def read_jobs(access: WorkspaceAccess, task: Task) -> Sequence[JobState]:
-    """Return all jobs, once the projection shows what the task's own job has done so far."""
+async def read_jobs(access: WorkspaceAccess, task: Task, workspace: str) -> Sequence[JobState]:
+    """Return the open jobs, and those of a workspace and of all whose changes were carried into it.
+
+    Wait until the projection shows what the task's own job has done so far.
+    """
     jobs = access.jobs
     if jobs is None:
         return ()
@@ -38,7 +45,15 @@ async def read_jobs(access: WorkspaceAccess, task: Task) -> Sequence[JobState]:
         return True if job is not None and task.task_id in job.tasks else None
 
     await wait_for(look, _PROJECTION_SECONDS)
-    return await jobs.jobs()
+    prefixes = set()
+    while workspace and (view := await access.workspaces.view(workspace)) is not None:
+        changes = await access.workspaces.changes(workspace)
+        prefixes.add(by_workspace(workspace))
+        prefixes.update(
+            SUMMARY + change.job_id for change in changes if change.job_id
+        )  # it may have moved on
+        workspace = view.base.follows if view.base.carried_by else ""
+    return await with_families(jobs, await jobs.recent(ended=0), prefixes)
 
 
 async def add_carry_plan(
@@ -56,7 +71,7 @@ async def add_carry_plan(
     if not (view.base.carried_by or is_mended or any(is_displacement(view.name, one) for one in changes)):
         return msgspec.structs.replace(result, needs_check=needs_check)
     await _wait_for_opener(access, task, view)
-    jobs = await read_jobs(access, task)
+    jobs = await read_jobs(access, task, view.name)
     kept_changes = KeptChanges(access, source, jobs)
     taken = set(in_flight(jobs, view.name))
     lacking = [rest for kept in await kept_changes.lacking(view) if (rest := kept.without(taken)).paths]
@@ -97,7 +112,7 @@ async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceV
 
 @dataclass(frozen=True)
 class _Planner:
-    """Finds the authors of changes among the tasks of all jobs."""
+    """Finds the authors of changes among the tasks of these jobs."""
 
     source: Source
     ref: str

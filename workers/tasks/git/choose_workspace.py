@@ -124,7 +124,7 @@ async def _leave(
     access: WorkspaceAccess, task: Task, name: str, known: Sequence[WorkspaceView], source: Source
 ) -> bool:
     """Return whether a workspace has kept changes, or may get some. Its branch stays, with all of them."""
-    jobs = await read_jobs(access, task)
+    jobs = await read_jobs(access, task, name)
     task = _moved(task, name)
     view, tip = await read_branch(access, name, source)
     with suppress(BadInput):  # it was reset to a commit of the ref, which adds no work

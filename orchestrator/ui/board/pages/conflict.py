@@ -43,12 +43,13 @@ class ShownClash:
 
 
 async def show(visit: Visit) -> PageView:
-    opened, jobs = await find_conflict(visit), await visit.jobs()
+    opened = await find_conflict(visit)
     conflict, paths = opened.conflict, {clash.path for clash in opened.merged.clashes}
     since = await visit.fleet.workspaces().changes(
         conflict.workspace, opened.proposed.snapshot, opened.sides.now.number
     )
     changes = [change for change in since if any(file.path in paths for file in change.files)]
+    jobs = await visit.fleet.jobs().load({conflict.job_id, *(change.job_id for change in changes)})
     tasks = {task_id: state for job in jobs for task_id, state in job.tasks.items()}
     clashes = [await asyncio.to_thread(_shown, visit, opened, clash) for clash in opened.merged.clashes]
     values = {

@@ -39,8 +39,10 @@ async def show(visit: Visit) -> PageView:
     view, changes = await read_view(visit, job), await _read_changes(visit, job)
     gate = view.observed.gate
     jobs = await visit.jobs()
+    if all(other.job_id != job.job_id for other in jobs):
+        jobs = await visit.family(job)
     continued = continuations(jobs) if job.ended else {}
-    goals = goals_now(view, by_job(await read_results(visit)).get(job.job_id) if job.ended else None)
+    goals = goals_now(view, by_job(await read_results(visit, jobs)).get(job.job_id) if job.ended else None)
     folded = lanes_of(view, LANES_PER_PAGE, goals)
     listed = list(filter(FILTERS[chosen], folded))
     paged = Paged.of(len(listed), LANES_PER_PAGE, visit.number("page", 1))

@@ -1,4 +1,4 @@
-"""The first page: what needs a person, the result of each branch, and all jobs."""
+"""The first page: what needs a person, the result of each branch, and the jobs."""
 
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -11,6 +11,10 @@ from codeconvoy.orchestrator.views.inbox import by_job, goals_now
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.lookup import continuations, job_families
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.runtime.projection.job_search import (
+    with_families,
+)
+from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
 
 JOBS_PER_PAGE = 50
 MAX_RESULTS = 10
@@ -29,12 +33,17 @@ async def show(visit: Visit) -> PageView:
         "conflicts", visit.offsets.workspaces, partial(conflicts_without_job, fleet)
     )
     count = sum(map(len, needs)) + len(conflicts)
-    families = sorted(job_families(jobs), key=lambda family: all(job.ended for job in family))
-    paged = Paged.of(len(families), JOBS_PER_PAGE, visit.number("page", 1))
-    shown = families[paged.first : paged.end]
-    read_undone = partial(_read_undone, visit, [job for family in shown for job in family])
-    inboxes = await read_results(visit)
+    inboxes = await read_results(visit, jobs)
     of_job = by_job(inboxes)
+    if shows_all := bool(visit.number("all")):
+        paged, listed = await _page_of_all(visit)
+        shown = job_families(listed)
+        of_job = by_job(await read_results(visit, await with_families(visit.session.fleet.jobs(), listed)))
+    else:
+        families = sorted(job_families(jobs), key=lambda family: all(job.ended for job in family))
+        paged = Paged.of(len(families), JOBS_PER_PAGE, visit.number("page", 1))
+        shown = families[paged.first : paged.end]
+    read_undone = partial(_read_undone, visit, [job for family in shown for job in family])
     values = {
         "results": [inbox for inbox in inboxes if inbox.is_pending][:MAX_RESULTS],
         "more_results": sum(inbox.is_pending for inbox in inboxes) - MAX_RESULTS,
@@ -45,12 +54,20 @@ async def show(visit: Visit) -> PageView:
         "count": count,
         "max_failed": MAX_FAILED,
         "families": [[JobView(job) for job in family] for family in shown],
-        "undone": await visit.session.cached(("undone", paged.number), visit.offsets, read_undone),
+        "undone": await visit.session.cached(("undone", shows_all, paged.number), visit.offsets, read_undone),
         "query": visit.query,
         "paged": paged,
+        "has_older": not shows_all and len(jobs) >= RECENT_JOBS,
     }
     seconds = QUIET_SECONDS if all(job.ended for job in jobs) else CLOCK_SECONDS
     return PageView("overview.html", f"({count}) Needs you" if count else "Jobs", values, seconds)
+
+
+async def _page_of_all(visit: Visit) -> tuple[Paged, Sequence[JobState]]:
+    projection = visit.session.fleet.jobs()
+    job_ids = list(await visit.session.cached("summaries", visit.offsets.jobs, projection.summaries))
+    paged = Paged.of(len(job_ids), JOBS_PER_PAGE, visit.number("page", 1))
+    return paged, await projection.load(job_ids[paged.first : paged.end])
 
 
 async def _read_undone(visit: Visit, jobs: Sequence[JobState]) -> Mapping[str, str]:

@@ -42,7 +42,7 @@ async def show(visit: Visit) -> PageView:
     transcript, _ = await fleet.prompts().transcript(task.workspace, task.task_id)
     entries = conversation_of(task, transcript, fleet.redact)
     paged = Paged.of(len(entries), ENTRIES_PER_PAGE, visit.number("entries", 1))  # counted from the end
-    continued = continuations(await visit.jobs()) if job.ended else {}
+    continued = continuations(await visit.family(job)) if job.ended else {}
     # Drafts and outputs are on `results`, and nothing but that log shows that there are new ones.
     version = (
         task.round,

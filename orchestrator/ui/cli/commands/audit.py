@@ -57,7 +57,7 @@ def audit_command(
 async def _others_than(fleet: Fleet, wanted: str) -> set[str]:
     warn_deprecated("convoy audit JOB")
     job = await find_job(fleet.jobs(), wanted)
-    known = {*await fleet.workspaces().names(), *(job.job_id for job in await fleet.jobs().jobs())}
+    known = {*await fleet.workspaces().names(), *await fleet.jobs().summaries()}
     return known - {job.job_id, job.spec.workspace if job.spec else ""}
 
 

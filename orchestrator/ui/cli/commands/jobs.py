@@ -25,8 +25,13 @@ from codeconvoy.orchestrator.views.cost import cents
 from codeconvoy.orchestrator.views.goals import GoalView, progress
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.workers.runtime.projection.job_index import JobSummary
+from codeconvoy.workers.runtime.projection.job_search import (
+    with_families,
+)
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.steering import Stopped
@@ -49,14 +54,25 @@ def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: Ver
     watch_job(job, output, is_verbose=is_verbose)
 
 
-def jobs(output: OutputOption = Output.TEXT) -> None:
+def jobs(
+    output: OutputOption = Output.TEXT,
+    owner: Annotated[str | None, typer.Option(metavar="NAME", help="Only the jobs of this owner.")] = None,
+    label: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME=VALUE", help="Only the jobs with this label. Repeat it to require several."
+        ),
+    ] = None,
+) -> None:
     """List all jobs, the latest first, with how many of their goals are ready or applied.
 
     ```sh
     convoy jobs
+    convoy jobs --owner ann --label team=payments
     convoy jobs -o json | jq '.[0].reason'
     ```
     """
+    labels = {_parse_label(text) for text in label or ()}
 
     async def work(fleet: Fleet) -> None:
         from codeconvoy.orchestrator.views.inbox import (
@@ -65,8 +81,13 @@ def jobs(output: OutputOption = Output.TEXT) -> None:
             read_inboxes,
         )  # libgit2 is slow to load
 
-        states = await fleet.jobs().jobs()
-        inboxes = by_job(await read_inboxes(fleet, states))
+        summaries = await fleet.jobs().summaries()
+        states = await fleet.jobs().load(
+            job_id
+            for job_id, summary in summaries.items()
+            if owner in (None, summary.owner) and labels <= set(summary.labels.items())
+        )
+        inboxes = by_job(await read_inboxes(fleet, await with_families(fleet.jobs(), states)))
         views = await read_job_views(fleet, states)
         listed = [(view, goals_now(view, inboxes.get(view.job.job_id))) for view in views]
         if output is Output.JSON:
@@ -74,11 +95,32 @@ def jobs(output: OutputOption = Output.TEXT) -> None:
                 [job_json(view, now_ms()) | {"goals": [*map(goal_json, goals)]} for view, goals in listed]
             )
             return
-        length = unique_length([view.job.job_id for view in views])
+        length = unique_length(list(summaries))
         rows = [_row(view, goals, length) for view, goals in listed]
-        print_table(("job", "status", "goals", "time", "spent", "about"), rows, cut="about")
+        names: tuple[str, ...] = ("job", "status", "goals", "time", "spent", "about")
+        # One user's own jobs need no more columns.
+        if len({summary.owner for summary in summaries.values()} - {""}) > 1 or any(
+            summary.labels for summary in summaries.values()
+        ):
+            names += ("owner", "labels")
+            rows = [
+                (*row, *_owner_cells(summaries[job.job_id])) for row, job in zip(rows, states, strict=True)
+            ]
+        print_table(names, rows, cut="about")
 
     with_fleet(work)
+
+
+def _parse_label(text: str) -> tuple[str, str]:
+    name, separator, value = text.partition("=")
+    if not (name and separator):
+        raise BadInput("--label", f"{text!r} is not NAME=VALUE", "For example: --label team=payments")
+    return name, value
+
+
+def _owner_cells(summary: JobSummary) -> tuple[str, str]:
+    labels = ",".join(f"{name}={value}" for name, value in summary.labels.items())
+    return one_line(summary.owner) or "–", one_line(labels) or "–"
 
 
 def _row(view: JobView, goals: Sequence[GoalView], id_length: int) -> tuple[str, ...]:

@@ -43,6 +43,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lin
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.inbox import BranchInbox, inbox_json, main_inbox, read_inboxes
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.user_branch import jobs_in_view
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 
@@ -67,7 +68,7 @@ def status(
 ) -> None:
     """Show the result of your branch: which goals are ready, what needs you, and the next command.
 
-    The results of other branches and the fleet follow, a line each.
+    The recent results of other branches and the fleet follow, a line each. `convoy jobs` lists older ones.
 
     ```sh
     convoy status
@@ -164,7 +165,7 @@ def down() -> None:
             if grant is not None:
                 lines = with_fleet(partial(_cancel_jobs, roles=grant.running), prepares=True)
             elif not (settings.kafka or settings.redis):  # else they may name another fleet
-                lines = open_job_lines(with_fleet(_read_jobs, prepares=True))
+                lines = open_job_lines(with_fleet(_read_open_jobs, prepares=True))
         except ConvoyError as error:
             print_note(f"Warning: jobs may stay open, and `convoy status` lists them: {error}")
         print_note("Stopping the fleet…")
@@ -176,15 +177,15 @@ def down() -> None:
     print_note("The fleet has stopped.")
 
 
-async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
-    return await fleet.jobs().jobs()
+async def _read_open_jobs(fleet: Fleet) -> Sequence[JobState]:
+    return await fleet.jobs().recent(ended=0)
 
 
 async def _read_results(
     fleet: Fleet, *, has_workers: bool
 ) -> tuple[Sequence[JobView], Sequence[BranchInbox]]:
-    """Return views of the open and the latest jobs, and the results of all branches."""
-    jobs = await _read_jobs(fleet)
+    """Return views of the open and the latest jobs, and the results of recent jobs and of this branch."""
+    jobs = await jobs_in_view(fleet.jobs(), Path.cwd())
     shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
     inboxes = [
         replace(inbox, has_workers=has_workers) for inbox in await read_inboxes(fleet, jobs, Path.cwd())
@@ -194,7 +195,7 @@ async def _read_results(
 
 async def _cancel_jobs(fleet: Fleet, roles: Collection[str]) -> list[str]:
     """Cancel the jobs that workers of these roles work on. Return how each can be continued."""
-    ids = [job.job_id for job in jobs_of_roles(await _read_jobs(fleet), roles)]
+    ids = [job.job_id for job in jobs_of_roles(await _read_open_jobs(fleet), roles)]
     if ids:
         print_note("Stopping the agents, and publishing what is ready…")
     ends = await asyncio.gather(*(cancel_and_wait(fleet, job_id) for job_id in ids))

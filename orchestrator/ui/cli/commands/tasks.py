@@ -39,6 +39,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.workers.llm.prompt_store import TranscriptEntry
+from codeconvoy.workers.runtime.projection.job_index import by_task
 
 
 class TaskFilter(StrEnum):
@@ -72,7 +73,9 @@ def tasks(
 
     async def work(fleet: Fleet) -> tuple[JobView, int]:
         job_state = await find_job(fleet.jobs(), job)
-        known = [task_id for other in await fleet.jobs().jobs() for task_id in other.tasks]
+        similar = await fleet.jobs().find([*map(by_task, job_state.tasks)])
+        others = await fleet.jobs().load(set(similar) - {job_state.job_id})
+        known = [task_id for other in (job_state, *others) for task_id in other.tasks]
         return await read_job_view(fleet, job_state), unique_length(known)
 
     view, length = with_fleet(work)

@@ -9,7 +9,7 @@ from functools import cached_property, partial
 from confluent_kafka import Consumer, KafkaError, Message
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import BusError
+from codeconvoy.schemas.errors import BusError, ReadDenied
 from codeconvoy.workers.runtime.bus.kafka.client import (
     Complaints,
     OwnerThread,
@@ -167,7 +167,8 @@ class KafkaReader(Reader):
             elif not is_retriable(error) and error.code() != KafkaError.GROUP_AUTHORIZATION_FAILED:
                 # The client looks for the coordinator of a group that it never joins.
                 self._at = None
-                raise BusError(f"{partition} at {offset}: {as_bus_error(error)}")
+                kind = ReadDenied if error.code() == KafkaError.TOPIC_AUTHORIZATION_FAILED else BusError
+                raise kind(f"{partition} at {offset}: {as_bus_error(error)}")
         if records:
             self._delivered = records[-1].offset + 1
         return records

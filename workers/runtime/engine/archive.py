@@ -1,0 +1,165 @@
+"""Archived states: only the offsets of their records are stored, and the same fold restores them.
+
+    !at:KEY     the offsets of a state whose fields are in the hash
+    ~a:KEY      the offsets of a state when it was last archived, with the few fields that it keeps
+
+If both exist, the first one counts.
+"""
+
+import logging
+import zlib
+from abc import abstractmethod
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, TypeVar
+
+import msgspec
+
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import TornState, Undecodable
+from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
+from codeconvoy.workers.runtime.store.partition_state import INDEX
+
+RESIDENT = "!at:"
+ARCHIVED = f"{INDEX}a:"
+MAX_GAP = 500
+"""Reading past this many records of other keys takes about as long as a seek."""
+IDLE_STATES = 200
+"""The idle states of a fold that stay in Redis, over all partitions."""
+MIN_IDLE_STATES = 16
+"""The same for one partition, however many there are."""
+
+S = TypeVar("S")
+Span = tuple[int, int]
+"""The first offset of a range, and the one after its last."""
+ReadRange = Callable[[TopicPartition, int, int], AsyncIterator[Record]]
+
+logger = logging.getLogger(__name__)
+
+
+class ArchivingFold(FoldConsumer[S]):
+    """A fold whose idle states are archived. A state must depend only on the records of its key."""
+
+    partitions: int
+
+    @property
+    def idle_states(self) -> int:
+        """The number of idle states that stay in each partition, the latest ones."""
+        return max(MIN_IDLE_STATES, IDLE_STATES // self.partitions)
+
+    @abstractmethod
+    def key_of(self, field: str) -> str | None:
+        """Return the key of the state that a field of the hash is part of; None if it is part of none."""
+
+    @abstractmethod
+    def shows_open_work(self, field: str, value: bytes) -> bool:
+        """Return whether this field keeps its state from being archived."""
+
+    def is_kept(self, field: str) -> bool:
+        """Return whether a field of an archived state can be read without the log."""
+        return False
+
+
+class KeyOffsets(msgspec.Struct, frozen=True, array_like=True):
+    """The ranges of a partition that hold all folded records of one key."""
+
+    records: int = 0
+    spans: tuple[Span, ...] = ()
+
+    def extended(self, offsets: Sequence[int]) -> "KeyOffsets":
+        last = _joined([*self.spans[-1:], *((offset, offset + 1) for offset in offsets)])
+        return KeyOffsets(self.records + len(offsets), (*self.spans[:-1], *last))
+
+    @property
+    def end(self) -> int:
+        return self.spans[-1][1]
+
+
+class ArchivedState(msgspec.Struct, frozen=True, array_like=True):
+    offsets: KeyOffsets
+    kept: dict[str, bytes]
+
+    def pack(self) -> bytes:
+        return zlib.compress(msgspec.msgpack.encode(self), wbits=-zlib.MAX_WBITS)
+
+
+def offsets_in(raw: bytes) -> KeyOffsets:
+    return decoding.from_msgpack(raw, type=KeyOffsets)
+
+
+def archived_in(raw: bytes) -> ArchivedState:
+    try:
+        return decoding.from_msgpack(zlib.decompress(raw, wbits=-zlib.MAX_WBITS), type=ArchivedState)
+    except (zlib.error, msgspec.DecodeError) as error:
+        raise TornState(f"an archived state can't be read: {error}") from error
+
+
+def _joined(spans: Iterable[Span]) -> list[Span]:
+    joined: list[Span] = []
+    for start, end in sorted(spans):
+        if joined and start - joined[-1][1] <= MAX_GAP:
+            joined[-1] = joined[-1][0], max(end, joined[-1][1])
+        else:
+            joined.append((start, end))
+    return joined
+
+
+async def replay(
+    fold: FoldConsumer[S], read: ReadRange, partition: int, wanted: Mapping[str, KeyOffsets]
+) -> dict[str, dict[str, bytes]]:
+    """Fold the records of some keys again, without outputs, and return the fields of each state."""
+    at = TopicPartition(fold.topic, partition)
+    states = {key: fold.empty(key) for key in wanted}
+    counts = Counter[str]()
+    for start, end in _joined(span for offsets in wanted.values() for span in offsets.spans):
+        async for record in read(at, start, end):
+            offsets = wanted.get(record.key)
+            # Earlier records of the key were forgotten, and later ones are not folded yet.
+            if offsets is not None and offsets.spans[0][0] <= record.offset < offsets.end:
+                with suppress(Undecodable):  # the engine has passed it, too
+                    states[record.key], _ = fold.step(states[record.key], record, 0)
+                    counts[record.key] += 1
+    fields = {}
+    for key, state in states.items():
+        if counts[key] < wanted[key].records:
+            logger.error("%s has lost records of %r: see `convoy doctor` for its retention", at.topic, key)
+        dumped = fold.dump(key, fold.empty(key), state)
+        fields[key] = {name: value for name, value in dumped.items() if value is not None}
+    return fields
+
+
+def differing_fields(
+    fold: FoldConsumer[Any], first: Mapping[str, bytes], other: Mapping[str, bytes]
+) -> list[str]:
+    """Return the fields in which two copies of a partition differ, sorted; not those of the engine itself.
+
+    If either copy has archived a state, only its offsets and the fields that it keeps are compared.
+    """
+    if isinstance(fold, ArchivingFold):
+        archived = _archived_keys(first) | _archived_keys(other)
+        first = _comparable(fold, first, archived)
+        other = _comparable(fold, other, archived)
+    names = (name for name in {*first, *other} if name[0] not in "@!" or name.startswith(RESIDENT))
+    return sorted(name for name in names if first.get(name) != other.get(name))
+
+
+def _archived_keys(fields: Mapping[str, bytes]) -> set[str]:
+    keys = (name.removeprefix(ARCHIVED) for name in fields if name.startswith(ARCHIVED))
+    return {key for key in keys if RESIDENT + key not in fields}
+
+
+def _comparable(
+    fold: ArchivingFold[Any], fields: Mapping[str, bytes], archived: set[str]
+) -> dict[str, bytes]:
+    comparable = {
+        name: value
+        for name, value in fields.items()
+        if not name.startswith(ARCHIVED) and (fold.key_of(name) not in archived or fold.is_kept(name))
+    }
+    for key in _archived_keys(fields):
+        with suppress(TornState):  # its offsets then count as missing
+            state = archived_in(fields[ARCHIVED + key])
+            comparable |= {RESIDENT + key: msgspec.msgpack.encode(state.offsets), **state.kept}
+    return comparable

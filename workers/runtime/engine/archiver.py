@@ -1,0 +1,117 @@
+"""Archives the idle states of one partition, and restores a state when its key gets a record."""
+
+from collections.abc import AsyncIterator, Container, Iterable, Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from codeconvoy.workers.runtime.engine.archive import (
+    ARCHIVED,
+    RESIDENT,
+    ArchivedState,
+    ArchivingFold,
+    KeyOffsets,
+    ReadRange,
+    archived_in,
+    offsets_in,
+    replay,
+)
+from codeconvoy.workers.runtime.store.partition_state import StateStore
+from codeconvoy.workers.runtime.store.reads import ReadFields
+
+MAX_RECORDS = 20_000
+"""A state with more records stays in Redis, since its partition would wait too long for the replay."""
+STEP_FIELDS = 20_000
+"""A sweep lets the engine fold new records after it has read or deleted this many fields."""
+GROWTH = 1.25
+"""A sweep reads the whole hash, so the next one waits until the number of states has grown by this factor."""
+
+FieldChanges = dict[str, bytes | None]
+
+
+class Archiver:
+    """Tracks the states in one partition's hash. The partition's owner commits the changes."""
+
+    def __init__(self, fold: ArchivingFold[Any], store: StateStore, partition: int, log: ReadRange) -> None:
+        self._fold = fold
+        self._store = store
+        self._partition = partition
+        self._log = log
+        self._resident: dict[str, KeyOffsets] = {}
+        self._restored: dict[str, tuple[KeyOffsets, Mapping[str, bytes]]] = {}
+        """States that are written with the next batch, so that both are stored or neither is."""
+        self._left = 0
+        """The number of states that the last sweep has left."""
+        self._has_changed = True
+
+    def take_over(self, field: str, value: bytes) -> None:
+        if field.startswith(RESIDENT):
+            self._resident[field.removeprefix(RESIDENT)] = offsets_in(value)
+
+    async def restore(self, keys: Iterable[str], read: ReadFields) -> ReadFields:
+        """Replay those of the states that are archived, and return a `read` that finds their fields."""
+        if not (absent := [key for key in keys if key not in self._resident]):
+            return read
+        values = await read([prefix + key for key in absent for prefix in (RESIDENT, ARCHIVED)])
+        wanted = {}
+        for key, resident, archived in zip(absent, values[::2], values[1::2], strict=True):
+            if resident is not None:  # a failover of Redis has undone the last sweep
+                self._resident[key] = offsets_in(resident)
+            elif archived is not None:
+                wanted[key] = archived_in(archived).offsets
+        restored: dict[str, bytes] = {}
+        for key, fields in (await replay(self._fold, self._log, self._partition, wanted)).items():
+            self._restored[key] = wanted[key], fields
+            restored |= fields
+
+        async def read_restored(names: Sequence[str]) -> Sequence[bytes | None]:
+            return [restored.get(name, value) for name, value in zip(names, await read(names), strict=True)]
+
+        return read_restored if restored else read
+
+    def note_batch(self, folded: Mapping[str, Sequence[int]]) -> FieldChanges:
+        """Note the offsets of a batch by key. Return the fields to which the batch's own are added."""
+        changes: FieldChanges = {}
+        for key, offsets in folded.items():
+            before, fields = self._restored.get(key) or (self._resident.get(key, KeyOffsets()), {})
+            self._resident[key] = before.extended(offsets)
+            changes.update(fields)
+            changes[RESIDENT + key] = msgspec.msgpack.encode(self._resident[key])
+            self._has_changed = True
+        self._restored.clear()
+        return changes
+
+    def needs_sweep(self, *, is_overdue: bool = False) -> bool:
+        """Return whether a sweep is worth its cost. An overdue one finds work that has ended meanwhile."""
+        left = 0 if is_overdue else self._left
+        return self._has_changed and len(self._resident) > GROWTH * max(left, self._fold.idle_states)
+
+    async def sweep(self, spared: Container[str]) -> AsyncIterator[tuple[list[str], FieldChanges]]:
+        """Yield keys, with the changes that archive them. Batches may be folded between two steps."""
+        self._has_changed = False
+        idle = {key: offsets for key, offsets in self._resident.items() if offsets.records <= MAX_RECORDS}
+        names: dict[str, list[str]] = {key: [RESIDENT + key] for key in idle}
+        kept: dict[str, dict[str, bytes]] = {key: {} for key in idle}
+        count = 0
+        async for name, value in self._store.scan(self._partition, ""):
+            if (key := self._fold.key_of(name)) is not None and key in idle:
+                names[key].append(name)
+                if self._fold.is_kept(name):
+                    kept[key][name] = value
+                if self._fold.shows_open_work(name, value):
+                    del idle[key]
+            count += 1
+            if count % STEP_FIELDS == 0:
+                yield [], {}
+        old = sorted(idle, key=lambda key: idle[key].end, reverse=True)[self._fold.idle_states :]
+        while old:
+            keys: list[str] = []
+            changes: FieldChanges = {}
+            while old and len(changes) < STEP_FIELDS:
+                key = old.pop()
+                if self._resident[key] == idle[key] and key not in spared:
+                    keys.append(key)
+                    changes |= dict.fromkeys(names[key])
+                    changes[ARCHIVED + key] = ArchivedState(self._resident.pop(key), kept[key]).pack()
+            yield keys, changes
+        self._left = len(self._resident)

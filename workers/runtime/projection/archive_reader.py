@@ -1,0 +1,87 @@
+"""Reads the fields of archived states from the log, and caches the latest ones in the process."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import cached_property, partial
+from typing import Any, TypeVar
+
+from cachetools import LRUCache
+
+from codeconvoy.schemas.errors import BusError, ReadDenied, Unavailable
+from codeconvoy.workers.runtime.bus.protocol import Bus
+from codeconvoy.workers.runtime.bus.ranges import read_range
+from codeconvoy.workers.runtime.engine.archive import (
+    ArchivedState,
+    ArchivingFold,
+    KeyOffsets,
+    ReadRange,
+    replay,
+)
+from codeconvoy.workers.runtime.store.reads import Values, batches
+
+CACHE_BYTES = 64 * 2**20
+FIELD_BYTES = 150
+"""About what a field takes in memory besides its value."""
+AT_ONCE = 200
+"""States that are read concurrently."""
+MAX_REPLAYED = 32
+"""States of one partition that share a pass over the log, and so are in memory together."""
+
+T = TypeVar("T")
+
+
+async def read_each(read: Callable[[str], Awaitable[T]], keys: Sequence[str]) -> list[T]:
+    """Read many states, so that they share requests to Redis and passes over the log."""
+    return [value for some in batches(keys, AT_ONCE) for value in await asyncio.gather(*map(read, some))]
+
+
+class ArchiveReader:
+    """Replays the archived states of one projection. It writes nothing to Redis."""
+
+    def __init__(self, fold: ArchivingFold[Any], bus: Bus) -> None:
+        self._fold = fold
+        self._bus = bus
+        self._cache = LRUCache[tuple[str, KeyOffsets], Mapping[str, bytes]](CACHE_BYTES, _weigh)
+        self._waiting = defaultdict[int, dict[str, KeyOffsets]](dict)
+        self._reading = asyncio.Lock()
+
+    @cached_property
+    def _log(self) -> ReadRange:
+        return partial(read_range, self._bus.reader())
+
+    async def read(self, partition: int, key: str, state: ArchivedState, names: Sequence[str]) -> Values:
+        """Return some fields of an archived state.
+
+        Raises:
+            Unavailable: the log can't be read.
+            ReadDenied: this process has no right to read it.
+        """
+        fields: Mapping[str, bytes] = state.kept
+        if not all(map(self._fold.is_kept, names)):
+            fields = self._cache.get((key, state.offsets)) or await self._replay(
+                partition, key, state.offsets
+            )
+        return [fields.get(name) for name in names]
+
+    async def _replay(self, partition: int, key: str, offsets: KeyOffsets) -> Mapping[str, bytes]:
+        waiting = self._waiting[partition]
+        waiting[key] = offsets
+        async with self._reading:
+            waiting.pop(key, None)
+            if (cached := self._cache.get((key, offsets))) is not None:
+                return cached
+            wanted = {other: waiting.pop(other) for other in list(waiting)[:MAX_REPLAYED]} | {key: offsets}
+            try:
+                replayed = await replay(self._fold, self._log, partition, wanted)
+            except ReadDenied:
+                raise
+            except BusError as error:
+                raise Unavailable("Kafka", str(error), "See `convoy doctor`") from error
+            self._cache.update({(other, wanted[other]): fields for other, fields in replayed.items()})
+            return replayed[key]
+
+
+def _weigh(fields: Mapping[str, bytes]) -> int:
+    """A state that is larger than the cache is cached alone."""
+    return min(CACHE_BYTES, sum(FIELD_BYTES + len(value) for value in fields.values()))

@@ -1,0 +1,126 @@
+"""The index of jobs, which finds them whether they are archived or not.
+
+    ~j:JOB                  its summary
+    ~t:TASK JOB             it has a task whose id begins so
+    ~n:NAME RANK JOB        it has a task with this `id` of a job file
+    ~b:DIGEST RANK JOB      it works for this owner, repository and ref
+    ~w:WORKSPACE JOB        it works in the workspace, or has carried changes into it or out of it
+    ~c:ID JOB               it continues this job or task
+
+The entries are in the partition of their job. The latest job has the lowest rank.
+"""
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from codeconvoy.schemas import decoding, ids
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.workers.runtime.store.partition_state import INDEX
+
+SUMMARY = f"{INDEX}j:"
+_END = "\x1f"
+_ID_CHARS = 8
+_LAST_MS = 16**11 - 1
+
+
+class JobSummary(msgspec.Struct, frozen=True, array_like=True):
+    """The fields by which jobs are sorted and filtered."""
+
+    submitted_at: int
+    owner: str = ""
+    labels: Mapping[str, str] = {}
+
+
+def summary_in(raw: bytes) -> JobSummary:
+    return decoding.from_msgpack(raw, type=JobSummary)
+
+
+def by_task(prefix: str) -> str:
+    return f"{INDEX}t:{prefix[:_ID_CHARS]}"
+
+
+def by_name(name: str) -> str:
+    return f"{INDEX}n:{name}{_END}"
+
+
+def by_ref(owner: str, repository: str, ref: str) -> str:
+    digest = ids.sha256(ascii((owner, repository.rstrip("/"), ref.removeprefix("refs/heads/"))).encode())
+    return f"{INDEX}b:{digest[:_ID_CHARS]}{_END}"
+
+
+def by_workspace(name: str) -> str:
+    return f"{INDEX}w:{name}{_END}"
+
+
+def by_continued(job_or_task: str) -> str:
+    return f"{INDEX}c:{job_or_task}{_END}"
+
+
+def job_of(entry: str) -> str:
+    return entry.removeprefix(SUMMARY).rpartition(_END)[2]
+
+
+def links_of(job: JobState) -> Iterator[str]:
+    """Yield the prefixes that find the jobs which this one continues, and those which continue it."""
+    yield by_continued(job.job_id)
+    if job.spec is not None:
+        retry = job.spec.retry
+        if retry.job:
+            yield SUMMARY + retry.job
+        yield from (by_task(earlier) for task in retry.tasks for earlier in task.continues)
+    for task_id, state in job.tasks.items():
+        yield from map(by_task, state.task.continues)
+        if state.unit:
+            yield by_continued(task_id)
+
+
+def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
+    """Return the entries that differ between two states of a job."""
+    was = before or JobState(job_id=after.job_id)
+    old: dict[str, bytes] = {}
+    new: dict[str, bytes] = {}
+    if was.spec is None or was.spec is not after.spec:
+        old = _of_job(was)
+        new = _of_job(after)
+    for earlier, state in after.tasks.changed_since(was.tasks).values():
+        old |= dict.fromkeys(_of_task(was, earlier), b"")
+        new |= dict.fromkeys(_of_task(after, state), b"")
+    return {name: new.get(name) for name in old | new if old.get(name) != new.get(name)}
+
+
+def _of_job(job: JobState) -> dict[str, bytes]:
+    # Older workers have reported on tasks without a job, under an empty id.
+    if not (job.facts and job.job_id):
+        return {}
+    summary = JobSummary(job.submitted_at)
+    terms = []
+    if (spec := job.spec) is not None:
+        summary = JobSummary(job.submitted_at, spec.owner, spec.labels)
+        continued = (spec.retry.job, *(earlier for task in spec.retry.tasks for earlier in task.continues))
+        terms = [by_workspace(spec.workspace), by_ref(spec.owner, spec.repository, spec.ref) + _rank(job)]
+        terms += map(by_continued, filter(None, continued))
+    return {SUMMARY + job.job_id: msgspec.msgpack.encode(summary)} | {
+        term + job.job_id: b"" for term in terms
+    }
+
+
+def _of_task(job: JobState, state: TaskState | None) -> Iterator[str]:
+    if state is None:
+        return
+    task = state.task
+    yield by_task(task.task_id) + _END + job.job_id
+    if state.name:
+        yield by_name(state.name) + _rank(job) + job.job_id
+    if task.carried is not None:
+        terms = (
+            by_continued(task.goal_id),
+            by_workspace(task.workspace),
+            by_workspace(task.carried.workspace),
+        )
+        # With the task's number, so that deleting an entry deletes no other task's.
+        yield from (f"{term}{state.number}{_END}{job.job_id}" for term in terms)
+
+
+def _rank(job: JobState) -> str:
+    return f"{_LAST_MS - job.submitted_at:011x}{_END}"

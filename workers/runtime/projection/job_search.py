@@ -1,0 +1,56 @@
+"""Finds the jobs that a command needs, without reading all history. Each list has the latest job first."""
+
+from collections.abc import Iterable
+
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.runtime.projection import job_index
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+
+MAX_MATCHES = 20
+"""The ids with one prefix that are read in each partition. Two suffice to show that it is ambiguous."""
+
+
+def latest_first(jobs: Iterable[JobState]) -> list[JobState]:
+    return sorted(jobs, key=lambda job: (job.submitted_at, job.job_id), reverse=True)
+
+
+async def with_families(
+    projection: Jobs, jobs: Iterable[JobState], prefixes: Iterable[str] = ()
+) -> list[JobState]:
+    """Return these jobs and those with these prefixes in the index, with all earlier and later attempts."""
+    known = {job.job_id: job for job in jobs}
+    asked: set[str] = set()
+    wanted = {*prefixes, *(link for job in known.values() for link in job_index.links_of(job))}
+    while wanted:
+        asked |= wanted
+        found = await projection.find(sorted(wanted))
+        added = await projection.load(job_id for job_id in found if job_id not in known)
+        known |= {job.job_id: job for job in added}
+        wanted = {link for job in added for link in job_index.links_of(job)} - asked
+    return latest_first(known.values())
+
+
+async def family_of(projection: Jobs, job: JobState) -> list[JobState]:
+    """Return a job as it is now, with those that it continues or that continue it."""
+    return await with_families(projection, await projection.load([job.job_id]))
+
+
+async def jobs_matching(projection: Jobs, wanted: str) -> list[JobState]:
+    """Return the jobs that a task's name, or the start of a job's or a task's id, may mean; with families."""
+    by_id = await projection.find([job_index.SUMMARY + wanted, job_index.by_task(wanted)], MAX_MATCHES)
+    by_name = await projection.find([job_index.by_name(wanted)], 1)
+    return await with_families(projection, await projection.load({*by_id, *by_name[:1]}))
+
+
+async def jobs_around(projection: Jobs, *jobs: JobState, workspaces: Iterable[str] = ()) -> list[JobState]:
+    """Return the recent jobs, these ones, and all jobs of their workspaces and of these; with families."""
+    family = await with_families(projection, await projection.load(job.job_id for job in jobs))
+    names = {*workspaces, *(job.spec.workspace for job in family if job.spec)}
+    known = [*family, *await projection.recent()]
+    return await with_families(projection, known, map(job_index.by_workspace, names))
+
+
+async def jobs_for_task(projection: Jobs, wanted: str) -> list[JobState]:
+    """Return what steering a task needs: `jobs_matching`, and the open jobs, which may be carrying it."""
+    jobs = (*await jobs_matching(projection, wanted), *await projection.recent(ended=0))
+    return latest_first({job.job_id: job for job in jobs}.values())

@@ -109,7 +109,7 @@ class Fleet:
         return self._projections[name]
 
     async def _request_job(self, job_id: str) -> None:
-        """Write a fact that changes nothing. Under earlier ACLs, workers may only write `jobs`."""
+        """Write a fact that changes nothing. `convoy acl` lets workers write `jobs`, but not read it."""
         now = self.now()
         fact_id = ids.derived("restore", job_id, now)
         fact = JobFact(

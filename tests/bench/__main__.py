@@ -28,6 +28,7 @@ from tests.bench import (
     coding_agents,
     crowd,
     failover,
+    fleet_year,
     gate,
     landing,
     merge_driver,
@@ -64,6 +65,7 @@ ALL: Mapping[str, Measure] = {
     "pipeline": pipeline.measure,
     "projection": projection.measure,
     "failover": failover.measure,
+    "year": fleet_year.measure,
     "merge": merge_driver.measure,
     "board": board.measure,
 }

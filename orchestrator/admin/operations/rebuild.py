@@ -23,7 +23,7 @@ from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
 from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN
-from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET
+from codeconvoy.workers.runtime.store.partition_state import INDEX, LIVE, OFFSET
 
 ATTEMPTS = 200
 """Tries to switch to the rebuilt state, since the live state may advance before each switch."""
@@ -95,7 +95,7 @@ class _Rebuild(Generic[S]):
     async def run(self) -> Rebuilt:
         await self._shadow.drop(self._number)
         end = (await self._log.ends(self._consumer.topic))[self._number]
-        live = await self._live.load(self._number, [LIVE])
+        live = await self._live.load(self._number, [LIVE, INDEX])  # reading the index reveals its loss
         if end == 0 and live.offset == 0:
             return self._result(compared=False)
         if live.fields[0] is None:

@@ -176,21 +176,18 @@ def test_the_client_waits_for_a_job_that_is_ending_and_then_continues_it(play, a
         ending = msgspec.structs.replace(await fleet.start(slow("one")), ends_as=JobStatus.PARTIAL)
         projection, is_waited_for = fleet.jobs(), asyncio.Event()
 
-        class Lagging:
+        class Lagging(type(projection)):
             """Shows the job as ending, until the client reports that it waits."""
 
             async def job(self, job_id):
                 return await projection.job(job_id) if is_waited_for.is_set() else ending
-
-            async def jobs(self):
-                return [await self.job("job")]
 
         if action == "tell":  # a cancelled task takes no message
             fleet.released.set()
         else:
             await fleet.tell("job", CancelRequested(requested_by="ann", reason=""))
         await fleet.end_of("job")
-        fleet.jobs = Lagging
+        fleet.jobs = lambda: Lagging(projection.fields, projection.partitions)
         steering = Steering(fleet, load_settings(), lambda note: is_waited_for.set())
         if action == "tell":
             continuation = await steering.tell("one", "Be brief")

@@ -1,7 +1,6 @@
 """What a command takes for "the latest", "the only one" or "now": what is left out, never what is empty."""
 
 import asyncio
-from typing import cast
 
 import pytest
 import typer.main
@@ -20,25 +19,18 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Asked
-from codeconvoy.workers.runtime.projection import protocol
+from tests.support.fakes.jobs import projection_of
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
-class Jobs:
-    """A projection that holds nothing but these jobs, the latest first."""
-
-    def __init__(self, *ids: str) -> None:
-        self._jobs = [JobState(job_id=each) for each in ids]
-
-    async def jobs(self) -> list[JobState]:
-        return self._jobs
-
-    async def job(self, job_id: str) -> JobState | None:
-        return next((job for job in self._jobs if job.job_id == job_id), None)
+def projection(ids, *newer):
+    """A projection that holds jobs with these ids, the latest first."""
+    jobs = [JobState(job_id=each, facts=1, submitted_at=-age) for age, each in enumerate(ids, 1)]
+    return asyncio.run(projection_of(*jobs, *newer))
 
 
 def find(wanted: str | None, *ids: str) -> str:
-    return asyncio.run(find_job(cast(protocol.Jobs, Jobs(*ids)), wanted)).job_id
+    return asyncio.run(find_job(projection(ids), wanted)).job_id
 
 
 def run(*arguments: str) -> None:
@@ -125,11 +117,10 @@ def test_no_id_is_the_only_task_of_the_latest_job_that_fits() -> None:
     world.imports()
     _, rename = world.waiting()
     world.void(rename)
-    jobs = Jobs("older")
-    jobs._jobs.insert(0, world.state)
+    jobs = projection(["older"], world.state)
 
     def found(default: TaskDefault) -> str:
-        return asyncio.run(find_task(cast(protocol.Jobs, jobs), None, default))[1].task.task_id
+        return asyncio.run(find_task(jobs, None, default))[1].task.task_id
 
     assert found(UNFINISHED) == rename.task_id
     with pytest.raises(BadInput, match=rf"2 tasks with a goal.*{rename.task_id[:8]} \(Rename TAX\)"):
@@ -140,9 +131,8 @@ def test_no_id_is_the_only_task_of_the_latest_job_that_fits() -> None:
 
 def test_a_message_without_an_id_goes_to_the_latest_job_unless_it_is_an_id() -> None:
     def recipient(world: JobWorld, text: str, *, is_answer: bool = False) -> str:
-        jobs = Jobs("older")
-        jobs._jobs.insert(0, world.state)
-        return asyncio.run(default_recipient(cast(protocol.Jobs, jobs), text, is_answer=is_answer))
+        jobs = projection(["older"], world.state)
+        return asyncio.run(default_recipient(jobs, text, is_answer=is_answer))
 
     goals = tuple(TaskSpec(role="codex", goal="Do it", id=name) for name in ("paging", "rename"))
     one, two = (JobWorld(spec(files=(), tasks=goals[:count], pipeline=EDITS_ONLY)) for count in (1, 2))

@@ -1,0 +1,234 @@
+"""Archived jobs and workspaces: a fleet on the bus in memory, with its states in a real Redis."""
+
+import asyncio
+import json
+
+import msgspec
+import pytest
+
+from codeconvoy.orchestrator.actions import retry as retrying
+from codeconvoy.orchestrator.admin.operations.forget import erase_states, look
+from codeconvoy.orchestrator.admin.operations.rebuild import rebuild
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
+from codeconvoy.orchestrator.ui.cli.common import Output
+from codeconvoy.orchestrator.views.inbox import read_result_changes
+from codeconvoy.orchestrator.views.job_result import read_job_diff
+from codeconvoy.orchestrator.views.lookup import find_job, find_task
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import AgentError, BadInput, ReadDenied
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.agents.contract import Edits, FileEdit
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.engine import archive
+from codeconvoy.workers.runtime.projection import archive_reader
+from codeconvoy.workers.runtime.store.partition_state import RedisStore
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.memory_fleet import MemoryFleet
+
+FOLDS = ("jobs", "orchestrator", "workspaces", "detector")
+
+
+class Tickets(MemoryFleet):
+    """Its agent appends its goal to a file."""
+
+    def __init__(self, root, redis, prefix):
+        super().__init__({"writer": self._append}, root / "cache", Topics(partitions=1))
+        self.redis = redis
+        self.redis_prefix = prefix
+        self.repo = repository(root / "repo", {"notes": b""})
+        self.other_repo = repository(root / "other", {"notes": b""})
+        self.goals = []
+        self.is_broken = False
+
+    def store(self, name):
+        return self.stores.setdefault(name, RedisStore(self.redis, self.redis_prefix, name))
+
+    def _append(self, context):
+        self.goals.append(context.task.goal)
+        if self.is_broken:
+            raise AgentError("it is too hard")
+        return Edits((FileEdit("notes", context.file.content + context.task.goal.encode()),))
+
+    async def submit(self, key, spec):
+        await self.write(Outgoing(self.topics.submissions, key, msgspec.json.encode(spec)))
+        job = await self.end_of(ids.job_id(key.encode(), 0, 0))
+        await self.settle()
+        return await self.jobs().job(job.job_id)
+
+    async def ticket(self, key, **fields):
+        spec = JobSpec(
+            tasks=(TaskSpec(role="writer", path="notes", goal=key, id=f"goal-{key}"),),
+            pipeline=Pipeline(generate=(), review=(), test=()),
+            preflight=False,
+            fresh_check=False,
+            **{"repository": str(self.repo), "workspace": key, **fields},
+        )
+        return await self.submit(key, spec)
+
+    async def hot_fields(self, job):
+        names = [name for fold in FOLDS async for name, _ in self.store(fold).scan(0, "")]
+        return [name for name in names if job.job_id in name or f":{job.spec.workspace}" in name]
+
+    async def age(self, job):
+        """Run other jobs until the hashes hold nothing of this one."""
+        for _ in range(10):
+            if not await self.hot_fields(job):
+                return
+            await self.ticket(f"later-{len(self.goals)}", repository=str(self.other_repo))
+        raise AssertionError(await self.hot_fields(job))
+
+    async def ends(self):
+        topics = self.topics
+        names = (topics.events, topics.submission_updates, topics.tasks("writer"), topics.tasks("git"))
+        return await self.bus.reader().ends([TopicPartition(name, 0) for name in names])
+
+
+@pytest.fixture
+def runner():
+    with asyncio.Runner() as running:
+        yield running
+
+
+@pytest.fixture
+def fleet(tmp_path, redis_url, prefix, monkeypatch, runner):
+    monkeypatch.setattr(archive, "IDLE_STATES", 1)
+    monkeypatch.setattr(archive, "MIN_IDLE_STATES", 1)
+    redis = open_redis(redis_url)
+    yield Tickets(tmp_path, redis, prefix)
+    runner.run(redis.aclose())
+
+
+@pytest.fixture
+def old(fleet, runner):
+    """An archived job of a fleet that has stopped."""
+
+    async def run():
+        async with fleet.running():
+            job = await fleet.ticket("old", owner="ann", labels={"team": "a=b", "kind": "bug"})
+            await fleet.age(job)
+            return job
+
+    return runner.run(run())
+
+
+@pytest.mark.smoke
+def test_an_old_job_is_found_and_shown_without_returning_to_redis(fleet, old, runner):
+    async def story():
+        assert await find_job(fleet.jobs(), old.job_id[:6]) == old
+        _, goal = await find_task(fleet.jobs(), "goal-old")
+        assert await find_task(fleet.jobs(), goal.task.task_id[:12]) == (old, goal)
+        assert (await read_result_changes(fleet, fleet.repo)).latest == old
+        assert b"+old" in (await read_job_diff(fleet, old)).patch
+        assert "old" in await fleet.workspaces().names()
+        assert old not in await fleet.jobs().recent()
+        assert not await fleet.hot_fields(old)
+
+    runner.run(story())
+
+
+def test_an_old_key_and_late_records_start_nothing_and_the_workspace_continues(fleet, runner):
+    async def story():
+        async with fleet.running():
+            old = await fleet.ticket("old")
+            await fleet.age(old)
+            before = await fleet.ends()
+            await fleet.ticket("old")
+            log = reader_of(fleet.connect())
+            for topic, key in ((fleet.topics.proposals, "old"), (fleet.topics.jobs, old.job_id)):
+                records = log.records(TopicPartition(topic, 0), 0, (await log.ends(topic))[0])
+                await fleet.write(
+                    *[Outgoing(topic, key, one.value) async for one in records if one.key == key]
+                )
+            await fleet.settle()
+            assert await fleet.ends() == before
+            assert (await fleet.jobs().job(old.job_id)).tasks == old.tasks
+            await fleet.age(old)
+            new = await fleet.ticket("new", workspace="old")
+        assert texts_of(fleet.repo, new.published.branch) == {"notes": "oldnew"}
+        assert not any(each.differences for each in await rebuild(fleet.connect(), lambda passed: None))
+
+    runner.run(story())
+
+
+def test_an_old_job_is_retried_once(fleet, runner):
+    async def story():
+        async with fleet.running():
+            fleet.is_broken = True
+            old = await fleet.ticket("old")
+            fleet.is_broken = False
+            await fleet.age(old)
+            second = await fleet.submit("again", (await retrying.retry(fleet, old.job_id[:8])).successor)
+            assert second.status is JobStatus.SUCCEEDED
+            await fleet.age(second)
+            assert (await retrying.retry(fleet, old.job_id[:8])).job == second
+
+    runner.run(story())
+
+
+@pytest.mark.parametrize("by", ["the folds", "the command"])
+def test_a_rebuild_archives_too_even_if_only_the_index_was_lost(fleet, old, runner, by):
+    async def is_archived():
+        return not await fleet.hot_fields(old)
+
+    async def story():
+        await fleet.redis.delete(*(f"{fleet.store(name).key(0)}:index" for name in FOLDS))
+        if by == "the command":
+            await rebuild(fleet.connect(), lambda passed: None)
+            assert await is_archived()
+        else:
+            async with fleet.running():
+                await fleet.until(lambda: fleet.store("jobs").find(0, [archive.ARCHIVED]))
+                await fleet.until(is_archived)
+        assert await find_job(fleet.jobs(), old.job_id[:8]) == old
+
+    runner.run(story())
+
+
+def test_a_forgotten_workspace_is_not_read_from_the_log(fleet, old, runner):
+    async def story():
+        await erase_states(fleet.connect(), await look(fleet.connect(), "old"))
+        names = [name for fold in FOLDS for name in await fleet.store(fold).fields(0)]
+        assert {name for name in names if "old" in name or old.job_id in name} == {"forgotten:old"}
+        assert await fleet.jobs().job(old.job_id) is None
+        async with fleet.running():
+            refused = await fleet.ticket("new", workspace="old")
+            assert refused.status is JobStatus.FAILED
+            assert await fleet.workspaces().changes("old") == []
+
+    runner.run(story())
+
+
+def test_a_worker_that_may_not_read_the_log_gets_an_old_job_from_the_projector(
+    fleet, old, runner, monkeypatch
+):
+    def deny(*arguments):
+        raise ReadDenied("TOPIC_AUTHORIZATION_FAILED")
+
+    async def story():
+        async with fleet.running():
+            assert (await fleet.jobs().job(old.job_id)).tasks == old.tasks
+
+    monkeypatch.setattr(archive_reader, "read_range", deny)
+    runner.run(story())
+
+
+def test_the_list_of_jobs_is_filtered_by_owner_and_labels(fleet, old, runner, monkeypatch, capsys):
+    monkeypatch.setattr(jobs_command, "with_fleet", lambda work: runner.run(work(fleet.connect())))
+
+    def listed(**filters):
+        jobs_command.jobs(Output.JSON, **filters)
+        return [job["job_id"] for job in json.loads(capsys.readouterr().out)]
+
+    assert len(listed()) == len(fleet.goals)
+    assert listed(owner="ann") == [old.job_id]
+    assert listed(label=["team=a=b", "kind=bug"]) == [old.job_id]
+    assert listed(owner="ann", label=["team=a=b", "kind=chore"]) == []
+    jobs_command.jobs(owner="ann")
+    assert "team=a=b" in capsys.readouterr().out
+    with pytest.raises(BadInput, match="--label"):
+        listed(label=["team"])

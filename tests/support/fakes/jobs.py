@@ -1,0 +1,16 @@
+"""A projection that holds given jobs."""
+
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.runtime.projection.job_projector import JobProjector
+from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
+from codeconvoy.workers.runtime.store.partition_state import LIVE, MemoryStore, Write
+
+
+async def projection_of(*jobs):
+    store = MemoryStore()
+    fields = {LIVE: b"1"}
+    for job in jobs:
+        fields |= JobProjector(None, Topics()).dump(job.job_id, None, job)
+    await store.commit("", [Write(0, 0, 1, fields)])
+    return StoredJobs(StoredFields(store), 1)

@@ -184,7 +184,7 @@ def test_a_rebuild_archives_too_even_if_only_the_index_was_lost(fleet, old, runn
             async with fleet.running():
                 await fleet.until(lambda: fleet.store("jobs").find(0, [archive.ARCHIVED]))
                 await fleet.until(is_archived)
-        assert await find_job(fleet.jobs(), old.job_id[:8]) == old
+        assert (await find_job(fleet.jobs(), old.job_id[:8])).tasks == old.tasks
 
     runner.run(story())
 

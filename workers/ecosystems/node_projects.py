@@ -36,7 +36,6 @@ _TESTS_ALL_MEMBERS = re.compile(
 )
 _KEEP_GOING = {
     r"npm (?!.* -- )(?:[^;|]* )?test(?: -\S+)*": "--",
-    r"yarn workspaces foreach(?!.* (?:--topological|-\w*t))[^;|]* test": "",
     r"turbo (?:run )?test(?: --filter\S+)*": "--continue --env-mode=loose --",
     r"lerna run test(?: --\w\S+)*": "--no-bail --",
 }

@@ -159,3 +159,8 @@ def test_a_member_outside_the_test_paths_of_a_uv_workspace_gets_a_check():
     top = "tool.uv.workspace.members = ['p/*']\ntool.pytest.ini_options.testpaths = ['p/a']"
     members = {f"p/{name}/{file}": "" for name in "ab" for file in ("pyproject.toml", "test_it.py")}
     assert commands({"pyproject.toml": top, **members}).check.keys() == {"python", "p-b"}
+
+
+def test_yarn_would_stop_at_a_failing_member_so_each_gets_a_check():
+    top = {"package.json": package("yarn workspaces foreach -A run test"), "yarn.lock": ""}
+    assert commands(top | MEMBERS).check.keys() == {"p-a", "p-b"}

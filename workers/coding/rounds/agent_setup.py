@@ -139,7 +139,7 @@ class AgentRuns:
                 await checkout.add_generated(partial(prepared.install, sandbox))
             origin = Origin.of(task)
             scratch = await asyncio.to_thread(ScratchDirectory)
-            stack.callback(scratch.remove)
+            stack.push_async_callback(asyncio.to_thread, scratch.remove)
             socket = scratch.path / "model"
             report = partial(tools.writer.report_delay, task)
             calls = await stack.enter_async_context(

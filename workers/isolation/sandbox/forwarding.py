@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
-from codeconvoy.workers.isolation.sandbox.certificates import JAVA_PASSWORD, Certificates
+from codeconvoy.workers.isolation.sandbox.certificates import JAVA_PASSWORD, Certificates, certificates_for
 from codeconvoy.workers.isolation.sandbox.downloads import DownloadRules
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.isolation.sandbox.streams import Streams, join
@@ -77,7 +77,7 @@ class Forwarding:
 
     async def _start_proxy(self, refused: Collection[str], downloads: DownloadRules | None) -> dict[str, str]:
         web = self._sandbox.toolchains.web
-        certificates = await asyncio.to_thread(Certificates, web, decrypts_all=downloads is not None)
+        certificates = await asyncio.to_thread(certificates_for, web, decrypts_all=downloads is not None)
         proxy = WebProxy(web, certificates, refused, self.failures, downloads, self._vendors)
         port = await self._serve(proxy.serve, self._sandbox.listen(_PROXY_PORT))
         # Programs use no proxy for the loopback, so a mirror there gets the same port inside.
@@ -101,7 +101,7 @@ class Forwarding:
         java = [f"-D{scheme}.proxyHost={_HERE} -D{scheme}.proxyPort={port}" for scheme in ("http", "https")]
         java.append("-Daether.connector.http.useSystemProperties=true")  # Maven 3.9 ignores them otherwise
         if certificates.has_authority:
-            store = sandbox.add_to_library("certificates.p12", certificates.java_store())
+            store = sandbox.add_to_library("certificates.p12", certificates.java_store)
             java.append(
                 f"-Djavax.net.ssl.trustStore={store} -Djavax.net.ssl.trustStorePassword={JAVA_PASSWORD}"
             )

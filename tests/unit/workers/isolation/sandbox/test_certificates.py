@@ -17,5 +17,16 @@ def test_a_companys_authority_is_trusted_beside_the_systems(tmp_path, monkeypatc
     public.parent.mkdir(parents=True)
     for path in (public, company):
         path.write_bytes(trustme.CA().cert_pem.bytes())
-    found = certificates.Certificates(WebAccess(certificates=(str(company),)))
+    found = certificates.certificates_for(WebAccess(certificates=(str(company),)))
     assert found.bundle() == public.read_bytes() + company.read_bytes()
+
+
+def test_sandboxes_share_their_certificates_until_a_file_changes(tmp_path):
+    company = tmp_path / "company.pem"
+    trustme.CA().cert_pem.write_to_path(company)
+    web = WebAccess(certificates=(str(company),))
+    first = certificates.certificates_for(web, decrypts_all=True)
+    assert certificates.certificates_for(web, decrypts_all=True) is first
+    assert not certificates.certificates_for(web).has_authority
+    trustme.CA().cert_pem.write_to_path(company)
+    assert company.read_bytes() in certificates.certificates_for(web, decrypts_all=True).bundle()

@@ -376,6 +376,12 @@ class TaskDropped(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     by: str
 
 
+class TasksWaiting(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TasksWaiting"):
+    """A worker holds tasks of the job that wait for their turn, and its queue moves."""
+
+    role: str
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -396,6 +402,7 @@ FactPayload = (
     | FleetPaused
     | WorkPaused
     | TaskDropped
+    | TasksWaiting
 )
 
 

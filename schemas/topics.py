@@ -28,6 +28,9 @@ MAX_FILES_PER_JOB = 3_000
 MAX_TASKS_PER_JOB = 10_000
 PRIORITY_HEADER = "priority"
 """The header that holds a task's priority in decimal, so that a worker can order tasks without decoding."""
+OWNER_HEADER = "owner"
+JOB_HEADER = "job"
+"""With `OWNER_HEADER`, the header by which a worker shares its slots among tasks of equal priority."""
 OPTIONAL_SETTINGS = frozenset({"compression.type"})
 """Settings of topics that a fleet works without. Some managed brokers refuse or ignore them."""
 

@@ -10,19 +10,19 @@ from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.gate import gate_task
-from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TASK_SECONDS
 from codeconvoy.schemas.proposals import NOT_QUEUED, Terms
 from codeconvoy.schemas.tasks import Task, Work
-from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.records import outgoing_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 logger = logging.getLogger(__name__)
 
 
 async def send_task(fleet: Fleet, task: Task) -> None:
-    await write(fleet, [Outgoing(fleet.topics.tasks(task.role), lane_of(task), fleet.codec.encode(task))])
+    await write(fleet, [outgoing_task(fleet.codec, fleet.topics, task)])
 
 
 async def has_gate(fleet: Fleet, workspace: str) -> bool:

@@ -20,7 +20,6 @@ from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say, StartFollowUp
 from codeconvoy.schemas.job.waits import next_look, timed_facts
-from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import (
     CommandSubmitted,
     FactPayload,
@@ -32,10 +31,9 @@ from codeconvoy.schemas.job_facts import (
 from codeconvoy.schemas.job_spec import JobMode, JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
-from codeconvoy.schemas.topics import PRIORITY_HEADER
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_text
-from codeconvoy.workers.runtime.bus.records import decoded
+from codeconvoy.workers.runtime.bus.records import decoded, outgoing_task
 from codeconvoy.workers.runtime.bus.tracing import TRACEPARENT, Headers, carried, context_in, trace_of
 from codeconvoy.workers.runtime.projection.job_projector import JobConsumer
 
@@ -112,11 +110,9 @@ class Orchestrator(JobConsumer):
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
         """Return the record that queues a task, or that gives it up if it is too large for a record."""
         task = command.task
-        headers = {PRIORITY_HEADER: b"%d" % task.priority} if task.priority else {}
         partition = partition_for(job, task, self._topics.partitions)
         try:
-            topic = self._topics.tasks(task.role)
-            return Outgoing(topic, lane_of(task), self._codec.encode(task), headers, partition)
+            return outgoing_task(self._codec, self._topics, task, partition)
         except (Unencodable, BadInput) as error:
             void = Void(reason=f"the task can't be put on its queue: {error}"[:MAX_REASON_CHARS])
             return self._proposed(job, Propose(task.task_id, task.round, void), now)

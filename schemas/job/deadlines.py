@@ -7,10 +7,18 @@ from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.ends import ask_to_close, give_up
 from codeconvoy.schemas.job.gate import on_late_gate
+from codeconvoy.schemas.job.prepare_runs import on_preparing
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
-from codeconvoy.schemas.job.step import Dispatch, Propose, Step, task_for_worker
+from codeconvoy.schemas.job.step import Dispatch, Propose, Step, more, task_for_worker
 from codeconvoy.schemas.job.talk import end_wait, without_answer
-from codeconvoy.schemas.job_facts import DeadlinePassed, JobStatus, MergeBegun, TaskDelayed, TaskDispatched
+from codeconvoy.schemas.job_facts import (
+    DeadlinePassed,
+    JobStatus,
+    MergeBegun,
+    TaskDelayed,
+    TaskDispatched,
+    TasksWaiting,
+)
 from codeconvoy.schemas.proposals import Unmerged
 from codeconvoy.schemas.votes import PERSON
 
@@ -39,6 +47,13 @@ def on_dispatched(step: Step, fact: TaskDispatched) -> None:
         if state is not None and state.deadline < 0:
             wait = state.wait.updated(answered_before=job.answered.get(state.task.role, 0))
             step.put_task(msgspec.structs.replace(state, deadline=fact.deadline, wait=wait))
+
+
+def on_waiting(step: Step, fact: TasksWaiting) -> None:
+    """Note that a queue moves, as an answer from it does. An author's round may wait for a merge worker."""
+    dispatched = (state for state in step.tasks.values() if state.status is TaskStatus.DISPATCHED)
+    for role in sorted({state.task.role for state in dispatched if task_for_worker(state).role == fact.role}):
+        step.change(answered=more(step.job.answered, role))
 
 
 def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
@@ -139,6 +154,9 @@ def _delays(step: Step) -> str:
 
 def on_delayed(step: Step, fact: TaskDelayed) -> None:
     """Record why a round is delayed. A delayed merge has reached a worker, so its deadline starts again."""
+    if fact.is_preparing:
+        on_preparing(step, fact)
+        return
     state = current(step, fact.task_id, fact.round)
     if state is None:
         return

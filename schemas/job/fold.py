@@ -18,14 +18,20 @@ from collections.abc import Callable
 from codeconvoy.schemas import budget
 from codeconvoy.schemas.job.beginning import on_submitted
 from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
-from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
+from codeconvoy.schemas.job.deadlines import (
+    current,
+    on_deadline,
+    on_delayed,
+    on_dispatched,
+    on_merge_begun,
+    on_waiting,
+)
 from codeconvoy.schemas.job.ends import end_if_over, on_cancel_requested, on_close_answered
 from codeconvoy.schemas.job.following import follow_ref
 from codeconvoy.schemas.job.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import count_goal_cost, limit_agents
 from codeconvoy.schemas.job.pauses import note_running, on_paused
-from codeconvoy.schemas.job.prepare_runs import on_preparing
 from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.rounds import on_answered
 from codeconvoy.schemas.job.state import JobState
@@ -55,6 +61,7 @@ from codeconvoy.schemas.job_facts import (
     TaskDispatched,
     TaskDropped,
     TaskRestored,
+    TasksWaiting,
     WorkPaused,
 )
 
@@ -138,10 +145,10 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             on_paused(step, payload, timestamp)
         case CommandSubmitted():
             on_command(step, payload)
-        case TaskDelayed(is_preparing=True):
-            on_preparing(step, payload)
         case TaskDelayed():
             on_delayed(step, payload)
+        case TasksWaiting():
+            on_waiting(step, payload)
         case CloseAnswered():
             on_close_answered(step, payload)
         case CancelRequested():

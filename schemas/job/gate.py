@@ -40,7 +40,7 @@ def gate_settings(step: Step) -> GateSettings | None:
     )
 
 
-def gate_task(workspace: str, job_id: str, queued: Queued) -> Task:
+def gate_task(workspace: str, job_id: str, queued: Queued, owner: str = "") -> Task:
     return Task(
         task_id=queued.task_id,
         job_id=job_id,
@@ -50,6 +50,7 @@ def gate_task(workspace: str, job_id: str, queued: Queued) -> Task:
         round=queued.round,
         goal="",
         work=GateWork(proposal=queued.proposal),
+        owner=owner,
     )
 
 
@@ -89,7 +90,7 @@ def on_late_gate(step: Step, state: TaskState) -> None:
 
 
 def _ask_gate(step: Step, queued: Queued) -> None:
-    step.commands.append(Dispatch(gate_task(step.spec.workspace, step.job.job_id, queued)))
+    step.commands.append(Dispatch(gate_task(step.spec.workspace, step.job.job_id, queued, step.spec.owner)))
 
 
 def check_feedback(answer: Answer, *, is_final: bool) -> Reason:

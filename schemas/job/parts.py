@@ -174,7 +174,7 @@ class WaitState(Part, frozen=True, kw_only=True):
     """The progress of a task's wait, which can extend its deadline. The rules are in `deadlines`."""
 
     answered_before: int = 0
-    """The number of the role's answered rounds when the deadline was set. If it grows, the queue moves."""
+    """The role's count in `JobState.answered` when the deadline was set. If it grows, the queue moves."""
     reminders: int = 0
     """The number of deadlines that have passed during the wait for a merge or for the gate."""
     is_delayed: bool = False

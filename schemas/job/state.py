@@ -424,7 +424,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     passed: int = 0
     """The latest deadline that has passed. Later waits end later, also by a clock that is behind."""
     answered: Mapping[str, int] = {}
-    """Rounds that workers have answered, by role."""
+    """By role: the rounds that workers have answered, plus their reports that tasks wait for their turn."""
 
     tally: Tally = Tally()
     ledger: Ledger = Ledger()

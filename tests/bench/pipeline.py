@@ -54,6 +54,9 @@ class PassOn:
         task = msgspec.structs.replace(self._codec.decode(record.value, Task), role=self._role)
         return [Outgoing(self._topic, record.key, self._codec.encode(task))]
 
+    async def report_waiting(self, records: Sequence[Record]) -> None:
+        pass
+
     def gave_up(self, record: Record, reason: str) -> Sequence[Outgoing]:
         """See `Handler`."""
         return ()

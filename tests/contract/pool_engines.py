@@ -85,6 +85,9 @@ class Work:
                 if kind != "stubborn":
                     raise  # a stubborn task can't be cancelled, as a thread can't
 
+    async def report_waiting(self, records: Sequence[Record]) -> None:
+        pass
+
     def gave_up(self, record: Record, reason: str) -> Sequence[Outgoing]:
         self.given_up.append(record.value.decode())
         return [Outgoing(self.target, record.key, b"gave up " + record.value)]

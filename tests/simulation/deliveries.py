@@ -250,6 +250,10 @@ class RecordingHandler:
                 raise
             return await work
 
+    async def report_waiting(self, records: Sequence[Record]) -> None:
+        """See `Handler`."""
+        await self._inner.report_waiting(records)
+
     def gave_up(self, record: Record, reason: str) -> Sequence[Outgoing]:
         """See `Handler`."""
         broker, held = self._deliveries.broker, (self.group, record.at)

@@ -239,6 +239,9 @@ class StubHandler:
             outputs.append(Outgoing(events, task.also, f"also {task.number}".encode()))
         return outputs
 
+    async def report_waiting(self, records: Sequence[Record]) -> None:
+        pass
+
     def gave_up(self, record: Record, reason: str) -> Sequence[Outgoing]:
         """See `Handler`."""
         word, _, number = record.value.decode().partition(" ")

@@ -223,7 +223,7 @@ class HastyLanes(Lanes):
         lane = self._lanes[partition, f"{delivery.record.key}/{offset}"] = Lane((partition, f"/{offset}"))
         lane.waiting.append(delivery)
         self.waiting += 1
-        self.bytes += len(delivery.record.value)
+        self.bytes += delivery.size
         self._queue(lane)
 
 

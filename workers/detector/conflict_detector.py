@@ -13,7 +13,6 @@ from typing_extensions import override
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, TooLarge, Unencodable
 from codeconvoy.schemas.events import Event
-from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.tasks import Task
@@ -23,7 +22,7 @@ from codeconvoy.schemas.workspace.state import Workspace
 from codeconvoy.workers.detector.answers import DETECTOR, fact_of, merge_task_of, shortened
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from codeconvoy.workers.runtime.bus.records import ReadAhead
+from codeconvoy.workers.runtime.bus.records import ReadAhead, outgoing_task
 from codeconvoy.workers.runtime.engine.fold_consumer import Wanted
 from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from codeconvoy.workers.runtime.store.reads import ReadFields
@@ -101,7 +100,7 @@ class Detector(workspace_fields.WorkspaceFold[Workspace]):
 
     def _task(self, task: Task) -> list[Outgoing]:
         try:
-            return [Outgoing(self._topics.tasks(task.role), lane_of(task), self._codec.encode(task))]
+            return [outgoing_task(self._codec, self._topics, task)]
         except (Unencodable, BadInput) as error:
             logger.error("dropped merge task %s: %s", task.task_id, error)
             return []

@@ -8,7 +8,7 @@ from typing import TypeVar
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import TooLarge
-from codeconvoy.schemas.job_facts import FactPayload, JobFact, TaskDelayed, WorkPaused
+from codeconvoy.schemas.job_facts import FactPayload, JobFact, TaskDelayed, TasksWaiting, WorkPaused
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
@@ -123,13 +123,23 @@ class ProposalWriter:
         """Write to the log of a task's job that its deadlines are to wait."""
         await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
 
+    async def report_waiting(self, tasks: Sequence[Task]) -> None:
+        """Write to the log of each task's job that its tasks wait for their turn."""
+        facts = []
+        for task in tasks:
+            fact_id = ids.derived("waiting", task.job_id, self.source, self.now())
+            facts.append(self._fact(task, fact_id, TasksWaiting(role=task.role)))
+        await self.producer.write(facts)
+
     async def _report(self, task: Task, fact_id: str, payload: FactPayload) -> None:
-        if not task.job_id:  # the check of an undo or a rescued draft belongs to no job
-            return
+        if task.job_id:  # the check of an undo or a rescued draft belongs to no job
+            await self._write(self._fact(task, fact_id, payload))
+
+    def _fact(self, task: Task, fact_id: str, payload: FactPayload) -> Outgoing:
         fact = JobFact(
             fact_id=fact_id, job_id=task.job_id, timestamp=self.now(), source=self.source, payload=payload
         )
-        await self._write(Outgoing(self.jobs, task.job_id, self.encode(fact)))
+        return Outgoing(self.jobs, task.job_id, self.encode(fact))
 
     async def _write(self, output: Outgoing) -> None:
         await self.producer.write(self.tracing.stamped([output]))

@@ -62,6 +62,7 @@ from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
+from codeconvoy.workers.tasks.queue_reports import QueueReports
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS, clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end, run_while
 
@@ -122,6 +123,7 @@ class TaskHandler(Handler):
     ) -> None:
         """`reader` is closed with the handler. No agent starts while a disk of the `folders` is full."""
         self._pauses = Pauses(writer, redact, folders, is_broker_down)
+        self._queue_reports = QueueReports(codec, writer)
         self._executor, self._codec = executor, codec
         self._workspaces, self._records, self._writer = workspaces, records, writer
         self._redact, self._tracing, self._reader = redact, tracing, reader
@@ -148,14 +150,19 @@ class TaskHandler(Handler):
         return (self._writer.outgoing(self._record(task, failure(task, reason))),)
 
     @override
+    async def report_waiting(self, records: Sequence[Record]) -> None:
+        await self._queue_reports.report(records)
+
+    @override
     async def handle(self, record: Record) -> Sequence[Outgoing]:
         task = self._codec.decode(record.value, Task)
         self._tracing.describe(task)
         try:
-            if kind_of(task.work).is_shared:
-                await self._execute_shared(task)
-                return ()
-            return await self._handle(record, task)
+            with self._queue_reports.running(record, task):
+                if kind_of(task.work).is_shared:
+                    await self._execute_shared(task)
+                    return ()
+                return await self._handle(record, task)
         except Paused as pause:
             await self._pauses.report(task, pause)
             raise

@@ -1,4 +1,4 @@
-"""Decodes the records of a log, each under its own key.
+"""Converts between values and the records of a log, each under its own key.
 
 A log's records are folded under their keys. A record whose value names a different workspace, file or job
 than its key would be folded into the wrong state, so it is treated as undecodable.
@@ -11,10 +11,12 @@ from typing import Generic, TypeVar
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Flaw, Undecodable
 from codeconvoy.schemas.events import Event
+from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
-from codeconvoy.schemas.topics import file_key
-from codeconvoy.workers.runtime.bus.protocol import Record
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.topics import JOB_HEADER, OWNER_HEADER, PRIORITY_HEADER, Topics, file_key
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 
 R = TypeVar("R", ProposalRecord, StoredResult, Event, JobFact)
 
@@ -32,6 +34,14 @@ def decoded(codec: Codec, record: Record, kind: type[R]) -> R:
             Flaw.WRONG_TYPES, f"its key is {record.key[:200]!r}, but its value belongs to {own[:200]!r}"
         )
     return value
+
+
+def outgoing_task(codec: Codec, topics: Topics, task: Task, partition: int | None = None) -> Outgoing:
+    """Return the record that puts a task on its role's queue, with the headers that decide its turn."""
+    value = codec.encode(task)
+    headers = {PRIORITY_HEADER: task.priority, OWNER_HEADER: task.owner, JOB_HEADER: task.job_id}
+    given = {name: str(header).encode() for name, header in headers.items() if header}
+    return Outgoing(topics.tasks(task.role), lane_of(task), value, given, partition)
 
 
 class ReadAhead(Generic[R]):

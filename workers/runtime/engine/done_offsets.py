@@ -7,7 +7,8 @@ metadata the done ones above it, so that after a crash only what was in flight i
 
 The map carries its own base, for a commit without metadata may have come later. It stays under
 Kafka's 4,096 characters by construction: offsets `MAX_SPAN` or more above the base are left out of
-it, and the engine reads no further once a partition spans half of that.
+it. After a crash, such tasks are delivered again, and find that their rounds are answered. Reading does not
+pause there, since one owner's task may wait for a day while those of others pass it.
 """
 
 import base64
@@ -20,6 +21,8 @@ from codeconvoy.workers.runtime.bus.protocol import Committed
 
 MAX_SPAN = 16_000
 """Offsets above the base that a map may speak of: at most 2,701 characters."""
+MAX_DONE = 200_000
+"""Done offsets above the base that are kept in memory, before reading pauses."""
 _VERSION = "v1"
 
 
@@ -80,8 +83,8 @@ class Offsets:
 
     @property
     def is_stretched(self) -> bool:
-        """Whether so many records were read above the base that reading has to pause."""
-        return self.read_to - self.base >= MAX_SPAN // 2
+        """Whether so many records are done above the base that reading has to pause."""
+        return len(self.done) >= MAX_DONE
 
 
 def encode(base: int, done: Collection[int]) -> str:

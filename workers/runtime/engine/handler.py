@@ -32,6 +32,14 @@ class Handler(Protocol):
         must not raise, whatever the record is."""
         ...
 
+    async def report_waiting(self, records: Sequence[Record]) -> None:
+        """Take note of all tasks that wait for their turn. Called every `PoolLimits.report_seconds`.
+
+        Raises:
+            Unavailable, BusError: a service is down.
+        """
+        ...
+
     async def close(self) -> None: ...
 
 
@@ -41,10 +49,10 @@ class PoolLimits:
 
     slots: int = 4
     """Tasks in flight at once."""
-    look_ahead: int = 500
-    """Records of a partition read and not committed, before reading it pauses."""
-    look_ahead_bytes: int = 64 * 2**20
-    """Pause all reading while the unfinished records have this total size."""
+    look_ahead: int = 50_000
+    """Unfinished records of a partition, before reading it pauses. Only a task that was read gets a turn."""
+    look_ahead_bytes: int = 256 * 2**20
+    """Pause all reading while the unfinished records take this much memory."""
     batch: int = 500
     """Records that one poll may bring."""
     poll_seconds: float = 0.25
@@ -76,3 +84,5 @@ class PoolLimits:
     """A lease that is not renewed for this long expires."""
     slow_seconds: float = 5.0
     """About the time of a rebalance. Partitions move to a free worker only if tasks take longer."""
+    report_seconds: float = 5.0
+    """The interval at which the handler is shown the waiting tasks."""

@@ -12,13 +12,16 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from codeconvoy.schemas.topics import PRIORITY_HEADER
+from codeconvoy.schemas.topics import JOB_HEADER, OWNER_HEADER, PRIORITY_HEADER
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
+from codeconvoy.workers.runtime.engine.turns import Share, Turns
 
 Key = tuple[int, str]
 """Partition and record key."""
+_OVERHEAD_BYTES = 2_000
+"""About the memory that a waiting task takes besides its record's value."""
 
 
 @dataclass(slots=True, eq=False)
@@ -59,12 +62,21 @@ class Delivery:
         return self.record.partition, self.record.offset
 
     @property
+    def size(self) -> int:
+        return len(self.record.value) + _OVERHEAD_BYTES
+
+    @property
     def priority(self) -> int:
         """The priority in the record's header; 0 if that is missing or no number."""
         try:
             return int(self.record.headers.get(PRIORITY_HEADER, 0))
         except ValueError:
             return 0
+
+    @property
+    def share(self) -> Share:
+        headers = self.record.headers
+        return Share(headers.get(OWNER_HEADER, b""), headers.get(JOB_HEADER, b""), self.record.partition)
 
 
 @dataclass(slots=True, eq=False)
@@ -83,59 +95,13 @@ def tasks_of(lanes: Iterable[Lane]) -> list["asyncio.Task[None]"]:
     return [lane.task for lane in lanes if lane.task is not None]
 
 
-class _Turns:
-    """Lanes that are ready, the highest priority first.
-
-    A lane has the highest priority of its waiting tasks, since an urgent task can't pass those before it.
-    Equal lanes are served in order within a partition, and the partitions take turns. So the tasks of a
-    partition that was just taken over do not wait for all that was read of the others.
-    """
-
-    def __init__(self) -> None:
-        self._lines: dict[int, dict[int, deque[Lane]]] = {}
-        """The ready lanes, by priority and partition."""
-        self._priorities: dict[Lane, int] = {}
-
-    def append(self, lane: Lane, *, is_first: bool = False) -> None:
-        """Put a lane in line: at the end, or before the equal lanes of its partition."""
-        priority = self._priorities[lane] = max(delivery.priority for delivery in lane.waiting)
-        line = self._lines.setdefault(priority, {}).setdefault(lane.key[0], deque())
-        line.insert(0 if is_first else len(line), lane)
-
-    def promote(self, lane: Lane, priority: int) -> None:
-        """Move a lane up if it is in line, and has received a task of a higher priority."""
-        if priority > self._priorities.get(lane, priority):
-            self._remove(lane)
-            self.append(lane)
-
-    def __iter__(self) -> Iterator[Lane]:
-        return iter(self._priorities)
-
-    def next(self) -> Lane | None:
-        if not self._lines:
-            return None
-        lane = next(iter(self._lines[max(self._lines)].values()))[0]
-        self._remove(lane)
-        return lane
-
-    def _remove(self, lane: Lane) -> None:
-        priority = self._priorities.pop(lane)
-        partitions = self._lines[priority]
-        line = partitions.pop(lane.key[0])
-        line.remove(lane)
-        if line:
-            partitions[lane.key[0]] = line  # dicts keep their order: at the end
-        elif not partitions:
-            del self._lines[priority]
-
-
 class Lanes:
     """All keys of one engine."""
 
     def __init__(self, slots: int) -> None:
         self._slots = slots
         self._lanes: dict[Key, Lane] = {}
-        self._ready = _Turns()
+        self._ready = Turns[Lane]()
         self._suspects: deque[Lane] = deque()
         self._blocked: list[tuple[float, int, Lane]] = []
         self._pushed = 0
@@ -146,7 +112,7 @@ class Lanes:
         self.waiting = 0
         """Tasks read and not begun."""
         self.bytes = 0
-        """The size of the records of the tasks that are waiting or in flight."""
+        """The memory of the tasks that are waiting or in flight."""
         self.blocked = 0
         """Keys that wait for a retry."""
 
@@ -158,7 +124,7 @@ class Lanes:
         lane.waiting.append(delivery)
         self._ready.promote(lane, delivery.priority)
         self.waiting += 1
-        self.bytes += len(delivery.record.value)
+        self.bytes += delivery.size
         self._queue(lane)
 
     def next(self) -> Lane | None:
@@ -172,9 +138,8 @@ class Lanes:
             return self._begin(self._suspects.popleft()) if not self.running else None
         if self._is_alone:
             return None
-        while self.running < self._slots and (lane := self._ready.next()) is not None:
-            if lane.waiting:  # else it was cleared
-                return self._begin(lane)
+        if self.running < self._slots and (lane := self._ready.next()) is not None:
+            return self._begin(lane)
         return None
 
     def ended(self, lane: Lane, task: "asyncio.Task[None]") -> None:
@@ -196,7 +161,7 @@ class Lanes:
         self._put_back(lane, delivery)
 
     def again(self, lane: Lane, until: float) -> None:
-        delivery = self._release(lane)
+        delivery = self._release(lane, is_put_off=True)
         lane.blocked_until = until
         self.blocked += 1
         self._pushed += 1
@@ -222,7 +187,7 @@ class Lanes:
     @property
     def has_ready(self) -> bool:
         """Whether a task waits for nothing but a slot."""
-        return any(lane.waiting for lane in self._ready)
+        return bool(self._ready)
 
     @property
     def unblocks_at(self) -> float | None:
@@ -245,11 +210,12 @@ class Lanes:
             stay = deque(delivery for delivery in lane.waiting if stays(delivery))
             removed = [delivery for delivery in lane.waiting if not stays(delivery)]
             cleared += removed
-            self.bytes -= sum(len(delivery.record.value) for delivery in removed)
+            self.bytes -= sum(delivery.size for delivery in removed)
             self.waiting -= len(lane.waiting) - len(stay)
             lane.waiting = stay
             if not stay:
                 lane.is_queued = False
+                self._ready.discard(lane)
                 if lane.blocked_until is not None:
                     self._free(lane)
                 self._sweep(lane)
@@ -260,6 +226,11 @@ class Lanes:
             if lane.running is not None and (partitions is None or lane.key[0] in partitions):
                 yield lane
 
+    def in_line(self) -> list[Record]:
+        """Return the tasks that wait for their turn, and not for a retry."""
+        lanes = (lane for lane in self._lanes.values() if lane.blocked_until is None)
+        return [delivery.record for lane in lanes for delivery in lane.waiting]
+
     def __len__(self) -> int:
         return len(self._lanes)
 
@@ -268,21 +239,23 @@ class Lanes:
         lane.running = lane.waiting.popleft()
         self.waiting -= 1
         self.running += 1
+        self._ready.take_slot(lane.running.share)
         self._is_alone = lane.running.attempt.is_suspect
         return lane
 
-    def _release(self, lane: Lane) -> Delivery:
+    def _release(self, lane: Lane, *, is_put_off: bool = False) -> Delivery:
         delivery, lane.running, lane.task = lane.running, None, None
         assert delivery is not None, "only a running lane is released"
         self.running -= 1
-        self.bytes -= len(delivery.record.value)
+        self._ready.free_slot(delivery.share, is_put_off=is_put_off)
+        self.bytes -= delivery.size
         self._is_alone = self._is_alone and not delivery.attempt.is_suspect
         return delivery
 
     def _put_back(self, lane: Lane, delivery: Delivery) -> None:
         lane.waiting.appendleft(delivery)
         self.waiting += 1
-        self.bytes += len(delivery.record.value)
+        self.bytes += delivery.size
         self._queue(lane)
 
     def _free(self, lane: Lane) -> None:
@@ -299,7 +272,9 @@ class Lanes:
             if lane.waiting[0].attempt.is_suspect:
                 self._suspects.append(lane)
             else:
-                self._ready.append(lane, is_first=is_first)
+                # An urgent task can't pass those before it in its lane, so they get its priority.
+                priority = max(delivery.priority for delivery in lane.waiting)
+                self._ready.add(lane, priority, lane.waiting[0].share, is_first=is_first)
 
     def _sweep(self, lane: Lane) -> None:
         idle = lane.running is None and not lane.waiting and lane.blocked_until is None

@@ -4,7 +4,7 @@ Every role worker is this around a handler. Tasks of one key run one after the o
 side by side:
 
     1. poll: records go to the lane of their key             ┐ the loop
-    2. start: each lane that is free takes its next task     ┘
+    2. start: each lane that is free takes its next task     ┘ (see `turns`)
     3. a task ends: its outputs are written and acknowledged, then its lane continues (see `pool_tasks`)
     4. the offsets of finished tasks are committed, once a beat (see `committer`)
 
@@ -132,6 +132,7 @@ class PoolEngine:
             stack.push_async_callback(self._starter.stop)
             self._run_beside(stack, self._awaited.run())
             self._run_beside(stack, self._committer.run())
+            self._run_beside(stack, self._report_waiting())
             await self._work_in_group(stop)
             while not stop.is_set():
                 await self._stay_out_while_full(stop)
@@ -189,6 +190,14 @@ class PoolEngine:
                 self._context.health.is_broker_down = True
             else:
                 self._context.health.is_broker_down = False
+
+    async def _report_waiting(self) -> None:
+        while True:
+            await asyncio.sleep(self._limits.report_seconds)
+            try:
+                await self._handler.report_waiting(self._lanes.in_line())
+            except OUTAGE_ERRORS as error:
+                logger.debug("failed to report the waiting tasks, will retry: %s", error)
 
     def _run_beside(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
         """Run endless work until the stack unwinds. If it fails, the next turn raises its error."""

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from codeconvoy.workers.runtime.bus.protocol import Committed
 from codeconvoy.workers.runtime.bus.record_limits import MAX_METADATA
-from codeconvoy.workers.runtime.engine.done_offsets import MAX_SPAN, Offsets, decode, encode
+from codeconvoy.workers.runtime.engine.done_offsets import MAX_DONE, MAX_SPAN, Offsets, decode, encode
 
 OFFSETS = st.integers(0, 10**12)
 
@@ -40,7 +40,7 @@ def test_after_a_crash_exactly_what_was_not_committed_is_done_again(
 
 def test_what_an_earlier_process_has_done_is_passed_as_it_is_read() -> None:
     """Otherwise the partition would seem to lag for ever, or to span so much that reading has to wait."""
-    end = MAX_SPAN // 2 + 1
+    end = MAX_DONE + 1
     offsets = Offsets(0, 0, set(range(1, end)))
     assert offsets.begin(0)
     offsets.finish([0])

@@ -312,9 +312,9 @@ def contexts(outputs: Sequence[Outgoing]) -> list[bytes]:
 def test_a_submission_from_elsewhere_is_continued_and_a_malformed_one_is_not() -> None:
     given = {TRACEPARENT: GIVEN, TRACESTATE: b"a=b"}
     outputs = Traced().fed(JobSubmitted(spec=spec()), given)
-    assert outputs and all(output.headers == given for output in outputs)
+    assert outputs and all(context_in(output.headers) == given for output in outputs)
     outputs = Traced().fed(JobSubmitted(spec=spec()), {TRACEPARENT: b"00-1"})
-    assert outputs and all(output.headers == {} for output in outputs)
+    assert outputs and all(TRACEPARENT not in output.headers for output in outputs)
 
 
 def test_what_a_deadline_or_another_trace_brings_about_stays_in_the_job_s_trace() -> None:

@@ -1,0 +1,144 @@
+"""Decides whose turn it is for a free slot: by priority, then by owner, then by job.
+
+Of the owners that wait, the one with the fewest running tasks is next, so long tasks win no larger share than
+short ones. If several have equally few, it is the one that has waited longest. The same rule then chooses one
+of that owner's jobs, and one of that job's partitions. All jobs without an owner count as one owner's.
+
+If a task is put off, as at a spending ceiling, its slot goes to another owner of any priority. Otherwise the
+retries of a long queue would keep the slots from tasks that can run.
+"""
+
+from collections import Counter, OrderedDict
+from collections.abc import Container, Hashable, Iterable
+from typing import Generic, NamedTuple, TypeVar
+
+T = TypeVar("T", bound=Hashable)
+_Group = tuple[bytes | int, ...]
+"""The first fields of a `Share`: everybody, an owner, a job, or a job's part of a partition."""
+
+
+class Share(NamedTuple):
+    """The groups that a task's slot counts for, from the largest to the smallest."""
+
+    owner: bytes
+    job_id: bytes
+    partition: int
+
+    @property
+    def groups(self) -> list[_Group]:
+        return [self[:depth] for depth in range(1, len(self) + 1)]
+
+
+class _Line(Generic[T]):
+    """The waiting items of one priority."""
+
+    def __init__(self) -> None:
+        self._members: dict[_Group, OrderedDict[_Group, None]] = {}
+        """The waiting groups within each group, the one that has waited longest first."""
+        self._items: dict[_Group, OrderedDict[T, None]] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._items)
+
+    def add(self, item: T, share: Share, *, is_first: bool) -> None:
+        if share not in self._items:
+            self._items[share] = OrderedDict()
+            for group in share.groups:
+                self._members.setdefault(group[:-1], OrderedDict())[group] = None
+        self._items[share][item] = None
+        self._items[share].move_to_end(item, last=not is_first)
+
+    def remove(self, item: T, share: Share) -> None:
+        del self._items[share][item]
+        if self._items[share]:
+            return
+        del self._items[share]
+        for group in reversed(share.groups):
+            parent = group[:-1]
+            del self._members[parent][group]
+            if self._members[parent]:
+                return
+            del self._members[parent]
+
+    def move_back(self, share: Share) -> None:
+        for group in share.groups:
+            if group in self._members.get(group[:-1], ()):
+                self._members[group[:-1]].move_to_end(group)
+
+    def first(self, running: Counter[_Group], without: Container[_Group]) -> T | None:
+        group: _Group = ()
+        while members := self._members.get(group):
+            chosen = _least_served((member for member in members if member not in without), running)
+            if chosen is None:
+                return None
+            group = chosen
+        return next(iter(self._items[group]))
+
+
+def _least_served(groups: Iterable[_Group], running: Counter[_Group]) -> _Group | None:
+    """Return the first group with the fewest slots. At most one group for each slot is passed."""
+    busy = []
+    for group in groups:
+        if group not in running:
+            return group
+        busy.append(group)
+    return min(busy, key=running.__getitem__, default=None)
+
+
+class Turns(Generic[T]):
+    """The items that wait for a slot, and the number of slots that each group has."""
+
+    def __init__(self) -> None:
+        self._lines: dict[int, _Line[T]] = {}
+        self._places: dict[T, tuple[int, Share]] = {}
+        self._running = Counter[_Group]()
+        self._put_off: set[_Group] = set()
+        """The owners that have had a task put off since a task last ended."""
+
+    def __bool__(self) -> bool:
+        return bool(self._places)
+
+    def add(self, item: T, priority: int, share: Share, *, is_first: bool = False) -> None:
+        """Put an item in line: after the others of its share, or before them."""
+        self._places[item] = priority, share
+        self._lines.setdefault(priority, _Line()).add(item, share, is_first=is_first)
+
+    def promote(self, item: T, priority: int) -> None:
+        """Move an item up, if it is in line with a lower priority."""
+        if item in self._places:
+            before, share = self._places[item]
+            if priority > before:
+                self.discard(item)
+                self.add(item, priority, share)
+
+    def discard(self, item: T) -> None:
+        if item in self._places:
+            priority, share = self._places.pop(item)
+            self._lines[priority].remove(item, share)
+            if not self._lines[priority]:
+                del self._lines[priority]
+
+    def next(self) -> T | None:
+        """Remove and return the item whose turn it is."""
+        for without in (self._put_off, ()):
+            for priority in sorted(self._lines, reverse=True):
+                if (item := self._lines[priority].first(self._running, without)) is not None:
+                    self.discard(item)
+                    return item
+        return None
+
+    def take_slot(self, share: Share) -> None:
+        self._running.update(share.groups)
+
+    def free_slot(self, share: Share, *, is_put_off: bool) -> None:
+        """Count a task's end. Its groups now wait behind those that have arrived meanwhile."""
+        if is_put_off:
+            self._put_off.add((share.owner,))
+        else:
+            self._put_off.clear()
+        for group in share.groups:
+            self._running[group] -= 1
+            if not self._running[group]:
+                del self._running[group]
+        for line in self._lines.values():
+            line.move_back(share)

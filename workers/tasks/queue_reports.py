@@ -1,0 +1,97 @@
+"""Reports to jobs that their tasks wait for their turn, so that the wait costs them no round.
+
+A job can't tell a long queue from a missing worker or a lost record. Only the worker with its tasks can.
+A report renews each deadline of these tasks once, so if the worker dies or hangs, their rounds still end.
+"""
+
+import asyncio
+import math
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.errors import Undecodable
+from codeconvoy.schemas.job.waits import GRACE_SECONDS
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.topics import JOB_HEADER
+from codeconvoy.workers.runtime.bus.protocol import Record
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+REPORTS_PER_DEADLINE = 3
+HANGS_AFTER = 2
+"""A task hangs if it has run for this multiple of its round's time."""
+
+
+@dataclass(slots=True)
+class _WaitingJob:
+    """The tasks of one job that waited at the last look. Times are those of the loop's clock."""
+
+    records: dict[tuple[int, int], Record]
+    """By partition and offset."""
+    reported_at: float
+    due_at: float
+
+
+class QueueReports:
+    """The reports of one worker."""
+
+    def __init__(self, codec: Codec, writer: ProposalWriter) -> None:
+        self._codec = codec
+        self._writer = writer
+        self._jobs: dict[bytes, _WaitingJob] = {}
+        self._hangs_at: dict[tuple[int, str], float] = {}
+        """When the running task of each lane is taken to hang."""
+
+    @contextmanager
+    def running(self, record: Record, task: Task) -> Iterator[None]:
+        """Note that a task has a slot. The gate keeps its slot for as long as it has changes to check."""
+        lane = record.partition, record.key
+        seconds = math.inf if kind_of(task.work).is_shared else HANGS_AFTER * _round_seconds(task)
+        self._hangs_at[lane] = asyncio.get_running_loop().time() + seconds
+        try:
+            yield
+        finally:
+            self._hangs_at.pop(lane, None)
+
+    async def report(self, records: Sequence[Record]) -> None:
+        """Write the reports that are due, given all tasks that wait now. A short wait needs none."""
+        now = asyncio.get_running_loop().time()
+        waiting = self._by_job(records, now)
+        due: list[tuple[_WaitingJob, Task]] = []
+        for job_id, job in self._jobs.items():
+            left = job.records.keys() & waiting.get(job_id, {}).keys()
+            # A task that has just started needs its whole time, which only a recent report leaves it.
+            has_started = len(left) < len(job.records) and now - job.reported_at >= GRACE_SECONDS / 2
+            if has_started or (left and now >= job.due_at):
+                with suppress(Undecodable):  # it is dealt with in its turn
+                    due.append((job, self._codec.decode(next(reversed(job.records.values())).value, Task)))
+        if tasks := [task for _, task in due if await self._is_open(task)]:
+            await self._writer.report_waiting(tasks)
+        for job, task in due:
+            job.reported_at = now
+            job.due_at = now + _round_seconds(task) / REPORTS_PER_DEADLINE
+        self._jobs = {job_id: self._jobs.get(job_id) or _WaitingJob({}, now, now) for job_id in waiting}
+        for job_id, job in self._jobs.items():
+            job.records = waiting[job_id]
+
+    def _by_job(self, records: Sequence[Record], now: float) -> dict[bytes, dict[tuple[int, int], Record]]:
+        """Group the tasks whose queue moves."""
+        hanging = {lane for lane, hangs_at in self._hangs_at.items() if hangs_at <= now}
+        if hanging and hanging == self._hangs_at.keys():
+            return {}
+        jobs: dict[bytes, dict[tuple[int, int], Record]] = {}
+        for record in records:
+            if (job_id := record.headers.get(JOB_HEADER)) and (record.partition, record.key) not in hanging:
+                jobs.setdefault(job_id, {})[record.partition, record.offset] = record
+        return jobs
+
+    async def _is_open(self, task: Task) -> bool:
+        if kind_of(task.work).follows_close:
+            return True
+        return not await self._writer.workspaces.has_ended(task.workspace, task.job_id)
+
+
+def _round_seconds(task: Task) -> int:
+    return task.deadline_seconds + GRACE_SECONDS

@@ -47,6 +47,7 @@ class Work:
     ended: list[str] = field(default_factory=list)
     given_up: list[str] = field(default_factory=list)
     running: set[str] = field(default_factory=set)
+    waiting: set[str] = field(default_factory=set)
     beside: dict[str, set[str]] = field(default_factory=dict)
     """For each task, all that were in flight with it."""
 
@@ -86,7 +87,7 @@ class Work:
                     raise  # a stubborn task can't be cancelled, as a thread can't
 
     async def report_waiting(self, records: Sequence[Record]) -> None:
-        pass
+        self.waiting = {record.key for record in records}
 
     def gave_up(self, record: Record, reason: str) -> Sequence[Outgoing]:
         self.given_up.append(record.value.decode())

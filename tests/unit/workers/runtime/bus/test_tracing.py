@@ -27,7 +27,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
-from codeconvoy.schemas.topics import Topics
+from codeconvoy.schemas.topics import JOB_HEADER, Topics
 from codeconvoy.workers.agents.contract import Answer, Context
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.bus.dead_letter import dead_letter
@@ -241,7 +241,7 @@ def test_what_the_spans_of_a_job_say(tmp_path: Path) -> None:
     assert not any(text in text_of(spans.all()) for text in ("ichi\\n", "digits", "three"))
 
 
-def test_nothing_is_in_the_headers_of_a_fleet_that_does_not_trace(tmp_path: Path) -> None:
+def test_no_context_is_in_the_headers_of_a_fleet_that_does_not_trace(tmp_path: Path) -> None:
     fleet = MemoryFleet({"ones": replacing(b"one", b"1")}, tmp_path / "cache")
     job = JobSpec(
         repository=str(repository(tmp_path / "repo", FILES)),
@@ -256,7 +256,7 @@ def test_nothing_is_in_the_headers_of_a_fleet_that_does_not_trace(tmp_path: Path
             await fleet.do("job", job)
         return await written(fleet)
 
-    assert {name for record in asyncio.run(run()) for name in record.headers} == set()
+    assert {name for record in asyncio.run(run()) for name in record.headers} == {JOB_HEADER}
 
 
 @pytest.mark.extended

@@ -1,0 +1,92 @@
+"""A task loses no round while the queue before it moves: a worker's reports, folded by the task's job."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job.waits import GRACE_SECONDS, due_facts
+from codeconvoy.schemas.job_facts import JobSubmitted
+from codeconvoy.schemas.proposals import Close
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.topics import JOB_HEADER
+from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.tasks.queue_reports import HANGS_AFTER, REPORTS_PER_DEADLINE, QueueReports
+from tests.support.models.scripted_provider import virtually
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.worlds.task_world import JsonCodec, TaskWorld, a_task, task_record
+
+ROUND = 300
+DEADLINE = ROUND + GRACE_SECONDS
+LOOK = int(PoolLimits().report_seconds)
+
+
+class Queue:
+    """A job, and the worker that holds its only task."""
+
+    def __init__(self, is_import=False):
+        self.job = JobWorld()
+        given = spec(pipeline=EDITS_ONLY, task_deadline_seconds=ROUND, deadline_seconds=100_000)
+        self.job.say(JobSubmitted(spec=given))
+        if not is_import:
+            self.job.imports("a.py")
+        self.task = next(state.task for state in self.job.state.tasks.values() if state.status.is_open)
+        held = a_task(self.task.work, role=self.task.role, deadline_seconds=ROUND)
+        self.record = replace(task_record(held), headers={JOB_HEADER: b"j"})
+        self.worker = TaskWorld({})
+        self.reports = QueueReports(JsonCodec(), self.worker.writer)
+        self.facts = self.worker.log.facts
+
+    async def run_for(self, seconds, *waiting):
+        for _ in range(seconds // LOOK):
+            await asyncio.sleep(LOOK)
+            self.job.now += 1000 * LOOK
+            known = len(self.facts)
+            await self.reports.report(waiting)
+            self.job.say(*(fact.payload for fact in self.facts[known:]))
+            self.job.say(*due_facts(self.job.state, self.job.now))
+
+    @property
+    def is_late(self):
+        return self.job.state.tasks[self.task.task_id].status is not TaskStatus.DISPATCHED
+
+
+@pytest.mark.parametrize("is_import", [False, True])
+@pytest.mark.parametrize("wait", [10, 100, 320, 340, 400, 655, 700, 3_000])
+def test_a_task_has_its_whole_time_after_any_wait_and_is_late_without_reports(wait, is_import):
+    async def run():
+        queue = Queue(is_import)
+        await queue.run_for(wait, queue.record)
+        await queue.run_for(ROUND)
+        assert not queue.is_late
+        assert len(queue.facts) <= 2 + REPORTS_PER_DEADLINE * wait / DEADLINE
+        await queue.run_for(2 * DEADLINE)
+        assert queue.is_late
+
+    virtually(run)
+
+
+def test_a_task_behind_one_that_hangs_is_late():
+    async def run():
+        queue = Queue()
+        before = a_task(EditWork(), path="other", deadline_seconds=1_000)
+        with queue.reports.running(task_record(before), before):
+            await queue.run_for(HANGS_AFTER * 1_000, queue.record)
+            assert not queue.is_late
+            await queue.run_for(3 * DEADLINE, queue.record)
+            assert queue.is_late
+
+    virtually(run)
+
+
+def test_neither_a_short_wait_nor_an_ended_job_is_reported():
+    async def run():
+        queue = Queue()
+        await queue.run_for(LOOK, queue.record)
+        await queue.run_for(ROUND)
+        queue.worker.log.add(queue.worker.record(Close(number=1), ""))
+        await queue.run_for(ROUND, queue.record)
+        assert not queue.facts
+
+    virtually(run)

@@ -10,7 +10,6 @@ describes what is trusted and what is not.
 import asyncio
 import contextlib
 import functools
-import json
 import math
 import os
 import platform
@@ -348,7 +347,7 @@ class Sandbox:
                 process = await asyncio.create_subprocess_exec(
                     sys.executable,
                     *("-I", "-S", "-c", _START_LAUNCHER, str(Path(__file__).parent)),
-                    *(json.dumps(self._plan(writing, spaces, command)), *command.argv),
+                    *(self._plan(writing, spaces, command).encode(), *command.argv),
                     stdin=stdio[0],
                     stdout=stdio[1],
                     stderr=stdio[2],
@@ -379,7 +378,7 @@ class Sandbox:
             raise Unavailable(
                 "Sandbox", printed.decode(errors="replace")[-500:], "See docs/design/security.md"
             )
-        session.unset_limits = tuple(json.loads(report)["unset"])
+        session.unset_limits = tuple(report.decode().split())
         if session.unset_limits and not self._lenient:
             await session.kill()
             raise Unlimited(session.unset_limits, _REMEDY)

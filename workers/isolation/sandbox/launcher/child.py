@@ -1,12 +1,11 @@
 """The launcher's child: enters the sandbox, gives up its privileges, becomes the command."""
 
+from __future__ import annotations
+
 import ctypes
 import errno
 import os
 import resource
-import signal
-from collections.abc import Callable
-from typing import NoReturn
 
 from .launch_plan import LaunchPlan
 from .places import (
@@ -21,11 +20,19 @@ from .places import (
     READ_ONLY,
     RECURSIVE,
     REMOUNT_READ_ONLY,
+    TYPE_CHECKING,
     SetUpError,
     call,
     libc,
     mount,
 )
+
+if TYPE_CHECKING:
+    import signal
+    from collections.abc import Callable
+    from typing import NoReturn
+else:
+    import _signal as signal
 
 NPROC_PER_NAMESPACE = (5, 14)
 """The first kernel in which RLIMIT_NPROC counts the processes of a user namespace, not those of the whole

@@ -1,9 +1,11 @@
 """The launcher's input."""
 
-from typing import NamedTuple
+import marshal
+from binascii import a2b_base64, b2a_base64
+from types import SimpleNamespace
 
 
-class LaunchPlan(NamedTuple):
+class LaunchPlan(SimpleNamespace):
     """The environment and the limits with which a command runs."""
 
     worker: int
@@ -38,3 +40,11 @@ class LaunchPlan(NamedTuple):
     """Process ids of the launchers of the sandbox's services, which count against the same limits."""
     has_private_writes: bool = False
     """The command's writes to the checkout are hidden from the sandbox's other programs."""
+
+    def encode(self) -> str:
+        """Return the plan as an argument for the launcher, which runs on the same interpreter."""
+        return b2a_base64(marshal.dumps(vars(self)), newline=False).decode()
+
+    @classmethod
+    def decode(cls, argument: str) -> "LaunchPlan":
+        return cls(**marshal.loads(a2b_base64(argument)))

@@ -29,3 +29,4 @@ def main(argv: list[str]) -> None:
         send_descriptors(int(number), [os.open(STAGE, os.O_RDONLY | os.O_DIRECTORY)])
     except (OSError, SetUpError) as error:
         sys.exit(str(error))
+    os._exit(0)

@@ -3,27 +3,32 @@
 There are two processes. The child enters the sandbox, gives up its privileges and becomes the command.
 The parent stays outside: it watches the limits that the kernel can't enforce here, and exits only after
 every process of the command has ended. SIGTERM makes it kill them all; `INTERRUPTS` are passed on to the
-command's process group. Before the command starts it writes a JSON line to the descriptor
-`LaunchPlan.report`: `{"unset": [LIMIT...]}`.
+command's process group. Before the command starts it writes a line to the descriptor
+`LaunchPlan.report`: the names of the limits that can't be set, separated by spaces.
 
 This is a program of its own, because code between fork and exec may deadlock in a process with threads.
 It imports nothing else of codeconvoy, because it starts hundreds of times in a job.
 """
 
-import json
+from __future__ import annotations
+
 import os
-import signal
 import sys
 import time
-from collections.abc import Collection
-from typing import NoReturn
 
 from .child import start
 from .launch_plan import LaunchPlan
-from .places import SetUpError, libc, write_setting
+from .places import TYPE_CHECKING, SetUpError, libc, write_setting
 from .process_usage import descendants, measure
 
-INTERRUPTS = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: signal.SIGTERM}
+if TYPE_CHECKING:
+    import signal
+    from collections.abc import Collection
+    from typing import NoReturn
+else:
+    import _signal as signal
+
+INTERRUPTS: dict[int, int] = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: signal.SIGTERM}
 """Maps a signal to this process to the signal that the command's process group gets."""
 END_SECONDS = 10.0
 """Timeout for killed processes to end."""
@@ -33,7 +38,7 @@ waiting agent a hundredth of a core."""
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 
 
-def _interrupt(plan: LaunchPlan, child: int, number: signal.Signals) -> None:
+def _interrupt(plan: LaunchPlan, child: int, number: int) -> None:
     """Send a signal to the process group that the command began with."""
     # bubblewrap's second process is the sandbox's init: it ignores signals, and shares the command's group.
     leaders = list(descendants(child))[:1] if plan.namespaces else [child]
@@ -158,8 +163,8 @@ def _watch(plan: LaunchPlan, child: int, watch: _Watch) -> int:
     """Wait until the child has ended, or SIGTERM came, or a limit was exceeded. Returns its exit status."""
     while True:
         caught = signal.sigtimedwait(_SIGNALS, watch.pause)
-        number = signal.Signals(caught.si_signo) if caught is not None else None
-        if number is signal.SIGTERM:
+        number = caught.si_signo if caught is not None else 0
+        if number == signal.SIGTERM:
             return 128 + signal.SIGKILL
         if number in INTERRUPTS:
             _interrupt(plan, child, INTERRUPTS[number])
@@ -183,7 +188,7 @@ def _run(plan: LaunchPlan, command: list[str]) -> int:
     written = os.open(f"{root}{plan.stage}", os.O_RDONLY)
     held = _join_groups(plan, child.pid) | set(plan.held)
     unset = _unset(plan, held)
-    os.write(plan.report, json.dumps({"unset": unset}).encode() + b"\n")
+    os.write(plan.report, " ".join(unset).encode() + b"\n")
     if unset and not plan.lenient:
         return 1
     for descriptor in plan.namespaces:
@@ -194,7 +199,7 @@ def _run(plan: LaunchPlan, command: list[str]) -> int:
 
 def main(argv: list[str]) -> NoReturn:
     """Run the command `argv[2:]` by the plan `argv[1]`, and exit as it did (128 + N: ended by signal N)."""
-    plan = LaunchPlan(*json.loads(argv[1]))
+    plan = LaunchPlan.decode(argv[1])
     signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
     libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # adopt orphans, so that no process escapes
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
@@ -209,4 +214,4 @@ def main(argv: list[str]) -> NoReturn:
             os.write(2, f"{error}\n".encode())
     finally:
         _end_all()
-    sys.exit(status)
+    os._exit(status)

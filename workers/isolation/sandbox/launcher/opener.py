@@ -88,3 +88,4 @@ def main(argv: list[str]) -> None:
         send_descriptors(worker, [*spaces, *descriptors])
     except (OSError, SetUpError) as error:
         sys.exit(f"the sandbox can't be made here: {error}")
+    os._exit(0)

@@ -1,6 +1,7 @@
 """The names and calls that the launcher's processes share.
 
-`opener` and `layer` start for each sandbox, and importing `socket` or `typing` would double their time.
+They start for each sandbox or command. Importing `socket`, `signal`, `json` or `typing` would double their
+time. They also skip the interpreter's shutdown.
 """
 
 import _socket
@@ -8,6 +9,8 @@ import ctypes
 import os
 import struct
 
+TYPE_CHECKING = False
+"""Type checkers treat this like the constant of `typing`."""
 MEMORY = "/sys"
 """The mount point of a sandbox's file system, in its own mount namespace. Every Linux has this directory, and
 nothing needs it there."""

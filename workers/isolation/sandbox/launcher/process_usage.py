@@ -1,15 +1,21 @@
 """Measures what a process and its descendants use, if no cgroup counts it."""
 
+from __future__ import annotations
+
 import os
-from collections.abc import Iterable, Iterator
-from typing import NamedTuple
+
+from .places import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
 
 
-class ProcessUsage(NamedTuple):
+class ProcessUsage:
     """The resources that the processes of a command use together."""
 
-    memory_bytes: int
-    threads: int
+    def __init__(self, memory_bytes: int, threads: int) -> None:
+        self.memory_bytes = memory_bytes
+        self.threads = threads
 
 
 def descendants(pid: int) -> Iterator[int]:

@@ -86,6 +86,13 @@ class Paused(Unavailable):
     """The seconds until the pause ends, if that is known."""
 
 
+class GateQueueFull(Unavailable):
+    """A task that may not start yet leaves its slot to another job."""
+
+    def __init__(self) -> None:
+        super().__init__("gate", "the job's changes fill its queue", "Other jobs go first", retry_within=0.0)
+
+
 class DiskFull(Paused):
     """A disk that the fleet writes to is full, or nearly so."""
 

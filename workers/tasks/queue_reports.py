@@ -43,6 +43,7 @@ class QueueReports:
         self._jobs: dict[bytes, _WaitingJob] = {}
         self._hangs_at: dict[tuple[int, str], float] = {}
         """When the running task of each lane is taken to hang."""
+        self._held_back: list[Record] = []
 
     @contextmanager
     def running(self, record: Record, task: Task) -> Iterator[None]:
@@ -55,10 +56,24 @@ class QueueReports:
         finally:
             self._hangs_at.pop(lane, None)
 
+    @contextmanager
+    def holding_back(self, record: Record) -> Iterator[None]:
+        """Count a task as waiting, although it has a slot."""
+        self._held_back.append(record)
+        try:
+            yield
+        finally:
+            self._held_back.remove(record)
+
+    @property
+    def is_slot_wanted(self) -> bool:
+        """Whether a job waits that has no task held back."""
+        return bool(self._jobs.keys() - {record.headers.get(JOB_HEADER) for record in self._held_back})
+
     async def report(self, records: Sequence[Record]) -> None:
         """Write the reports that are due, given all tasks that wait now. A short wait needs none."""
         now = asyncio.get_running_loop().time()
-        waiting = self._by_job(records, now)
+        waiting = self._by_job([*records, *self._held_back], now)
         due: list[tuple[_WaitingJob, Task]] = []
         for job_id, job in self._jobs.items():
             left = job.records.keys() & waiting.get(job_id, {}).keys()

@@ -30,6 +30,7 @@ from codeconvoy.schemas.errors import (
     CheckStillFails,
     Exhausted,
     FilesNotMerged,
+    GateQueueFull,
     MergeNotConfirmed,
     OverBudget,
     Paused,
@@ -84,6 +85,8 @@ cancelled after an outage, as its partition has moved, still tries it once more.
 MAX_QUEUED = 32
 """A job's proposals in the gate's queue, from which on its agents begin no new task: in a longer queue, more
 of them conflict and are done again."""
+HOLD_SECONDS = 5.0
+"""The least time for which such a task keeps its slot, so that two such jobs don't swap it without pause."""
 _EXHAUSTED = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN)
 """Errors of resources that a machine may lack for a while: disk, files, memory, processes."""
 
@@ -163,6 +166,8 @@ class TaskHandler(Handler):
                     await self._execute_shared(task)
                     return ()
                 return await self._handle(record, task)
+        except GateQueueFull:  # it is no delay, which would cost the round at its deadline
+            raise
         except Paused as pause:
             await self._pauses.report(task, pause)
             raise
@@ -177,7 +182,7 @@ class TaskHandler(Handler):
         if stored is None and not task.is_last_call:
             self._pauses.check_start(task)
             await self._wait_for_previous(record.key)
-            stored = await self._execute(task) if await self._wait_for_room(task) else None
+            stored = await self._execute(task) if await self._wait_for_room(record, task) else None
         if stored is None:
             return ()
         await self._workspaces.cache_contents(stored)
@@ -202,22 +207,32 @@ class TaskHandler(Handler):
         except (AgentError, BadInput, OSError) as error:
             raise Unavailable(task.role, str(error), "It is retried") from error
 
-    async def _wait_for_room(self, task: Task) -> bool:
+    async def _wait_for_room(self, record: Record, task: Task) -> bool:
         """Hold back a new task while its job fills the gate's queue. Return whether it is still awaited.
 
         The job can't do this: it dispatches its tasks long before an agent is free for them.
+
+        Raises:
+            GateQueueFull: another job waits for the slot.
         """
         if not (task.terms.is_gated and task.round == 1 and kind_of(task.work).is_authored):
             return True
+        clock = asyncio.get_running_loop().time
+        gives_way_at = clock() + HOLD_SECONDS
 
         async def look() -> bool | None:
             if not await is_awaited(self._workspaces, task):
                 return False
             view = await self._workspaces.view(task.workspace)
             queued = sum(entry.job_id == task.job_id for entry in view.gate.queue) if view else 0
-            return True if queued < MAX_QUEUED else None
+            if queued < MAX_QUEUED:
+                return True
+            if clock() >= gives_way_at and self._queue_reports.is_slot_wanted:
+                raise GateQueueFull
+            return None
 
-        return await wait_for(look, task.deadline_seconds / 2) is not False
+        with self._queue_reports.holding_back(record):
+            return await wait_for(look, task.deadline_seconds / 2) is not False
 
     async def _report_delay(self, task: Task, reason: str) -> None:
         """Report to the task's job why it has to wait, once for each cause. Its user sees no worker's log."""

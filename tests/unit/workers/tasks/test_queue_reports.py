@@ -5,15 +5,18 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.errors import GateQueueFull
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.waits import GRACE_SECONDS, due_facts
-from codeconvoy.schemas.job_facts import JobSubmitted
-from codeconvoy.schemas.proposals import Close
+from codeconvoy.schemas.job_facts import JobSubmitted, TasksWaiting
+from codeconvoy.schemas.proposals import Close, Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.topics import JOB_HEADER
 from codeconvoy.workers.runtime.engine.handler import PoolLimits
 from codeconvoy.workers.tasks.queue_reports import HANGS_AFTER, REPORTS_PER_DEADLINE, QueueReports
+from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES, MAX_QUEUED
 from tests.support.models.scripted_provider import virtually
+from tests.support.worlds.gate_world import GateWorld
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 from tests.support.worlds.task_world import JsonCodec, TaskWorld, a_task, task_record
 
@@ -88,5 +91,28 @@ def test_neither_a_short_wait_nor_an_ended_job_is_reported():
         queue.worker.log.add(queue.worker.record(Close(number=1), ""))
         await queue.run_for(ROUND, queue.record)
         assert not queue.facts
+
+    virtually(run)
+
+
+def test_a_task_that_waits_for_room_at_the_gate_is_reported_and_gives_way_to_another_job():
+    world = GateWorld({"a": b""})
+    for number in range(MAX_QUEUED):
+        world.queue(f"t{number}", {f"f{number}": b"fine"})
+    task = a_task(EditWork(), terms=Terms(is_gated=True))
+    own = replace(task_record(task), headers={JOB_HEADER: b"j"})
+    handler = world.handler(world.executor)
+
+    async def run():
+        held = asyncio.create_task(handler.handle(own))
+        for _ in range(3):
+            await asyncio.sleep(LOOK)
+            await handler.report_waiting([])
+        assert not held.done()
+        await handler.report_waiting([replace(own, headers={JOB_HEADER: b"another"})])
+        for attempt in (held, *(handler.handle(own) for _ in range(DELAYED_TRIES))):
+            with pytest.raises(GateQueueFull):
+                await attempt
+        assert [fact.payload for fact in world.log.facts] == [TasksWaiting(role=task.role)]
 
     virtually(run)

@@ -11,6 +11,7 @@ from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.commands.toolchain_builds import TOOLCHAIN_BUILDS
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 from tests.support.samples.git_repos import git, repository
@@ -74,6 +75,14 @@ def test_a_test_that_is_named_after_a_path_keeps_its_name(project: Project) -> N
     report = """echo "<testsuite><testcase classname='a' name='reads[$PWD/x]'/></testsuite>" > junit.xml"""
     outcome = run(project, report, check_report="junit.xml")
     assert [*map(str, outcome.junit.passed)] == ["a::reads[/checkout/x]"]
+
+
+def test_a_toolchain_that_fails_to_build_itself_is_not_tried_for_each_run(project, monkeypatch, caplog):
+    broken = replace(TOOLCHAIN_BUILDS[0], manifest="old.txt", list_parts="echo part", script="false")
+    monkeypatch.setattr("codeconvoy.workers.tasks.checks.snapshot_commands.TOOLCHAIN_BUILDS", [broken])
+    for _ in range(2):
+        assert run(project, "true").has_passed
+    assert caplog.text.count("is not kept") == 1
 
 
 @pytest.mark.go

@@ -144,8 +144,8 @@ class Preparations:
         self._cache = PreparedCache(cache / "prepared", megabytes * _MEGABYTE)
         self.passes = cache / "passes"
         """The directory of `CommandPasses`."""
-        self.toolchain_builds = ToolchainBuilds(self._cache, policy)
         self.failed_installs = FailedInstalls()
+        self.toolchain_builds = ToolchainBuilds(self._cache, policy, self.failed_installs)
         self.cores = Cores(cache / "cores")
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
 

@@ -7,10 +7,10 @@ import asyncio
 import logging
 import posixpath
 import time
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
-from weakref import WeakValueDictionary
 
+from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.ecosystem import ToolchainBuild
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
@@ -24,6 +24,7 @@ from codeconvoy.workers.isolation.sandbox.limits import FOR_PREPARE
 from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.tasks.checks.commands.failed_installs import FailedInstalls
 from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
 
 TOOLCHAIN_BUILDS = gather(lambda ecosystem: ecosystem.toolchain_builds)
@@ -41,7 +42,7 @@ class ToolchainBuilds:
 
     cache: PreparedCache
     policy: SandboxPolicy
-    _locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
+    failures: FailedInstalls
 
     async def get(
         self,
@@ -66,7 +67,8 @@ class ToolchainBuilds:
             return None
         options = " ".join(option for option in build.options if option in command.split())
         key = digest(machine, build.script, options)
-        async with self._locks.setdefault(key, asyncio.Lock()):
+
+        async def find_or_build() -> Prepared | None:
             if stored := await asyncio.to_thread(self.cache.find, key, _is_recent):
                 return stored
             parts = await self._list_parts(build, folders, tree, prepared)
@@ -74,6 +76,11 @@ class ToolchainBuilds:
                 return None
             log.note(f"[builds {build.title}, which later runs reuse]")
             return await self._build(build, key, options, parts, tree)
+
+        try:
+            return await self.failures.attempt(key, find_or_build)
+        except AgentError:  # it has been logged, and the command builds the parts itself
+            return None
 
     async def _list_parts(
         self, build: ToolchainBuild, folders: list[str], tree: SnapshotTree, prepared: Prepared | None
@@ -87,7 +94,7 @@ class ToolchainBuilds:
 
     async def _build(
         self, build: ToolchainBuild, key: str, options: str, parts: list[str], tree: SnapshotTree
-    ) -> Prepared | None:
+    ) -> Prepared:
         async with await open_sandbox(FOR_PREPARE, self.policy.for_project(tree.clone)) as sandbox:
             argv = ["/bin/sh", "-ec", build.script, "sh", options, *parts]
             outcome = await ProjectSandbox(sandbox, FOR_PREPARE).run(argv)
@@ -98,7 +105,7 @@ class ToolchainBuilds:
             except OSError as error:
                 problem = str(error)
         logger.warning("%s is not kept, so each run from scratch builds it: %s", build.title, problem)
-        return None
+        raise AgentError(problem)
 
     def _store(self, key: str, build: ToolchainBuild, sandbox: Sandbox) -> Prepared:
         path = f"{HOME}/{build.home_folder}"

@@ -54,12 +54,14 @@ def gate_task(workspace: str, job_id: str, queued: Queued, owner: str = "") -> T
     )
 
 
-def expects_proposals(job: JobState) -> bool:
-    """Return whether an agent of a job works on a change, or that change is being merged or reviewed."""
+def tasks_on_the_way(job: JobState) -> list[str]:
+    """Return the ids of the tasks whose change is being written, merged or reviewed."""
     on_the_way = (TaskStatus.DISPATCHED, TaskStatus.MERGING, TaskStatus.HELD)
-    return any(
-        state.status in on_the_way and kind_of(state.task.work).is_authored for state in job.tasks.values()
-    )
+    return [
+        task_id
+        for task_id, state in job.tasks.items()
+        if state.status in on_the_way and kind_of(state.task.work).is_authored
+    ]
 
 
 def on_queued(step: Step, state: TaskState, fact: Queued) -> None:

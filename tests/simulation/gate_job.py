@@ -47,6 +47,8 @@ class Goal:
     path: str
     ends_at: float
     versions: Sequence[Trait]
+    checks: tuple[float, float] = (0, 0)
+    """The start and the end of its check after a turn."""
 
 
 class GateJob(GateWorld):
@@ -69,8 +71,9 @@ class GateJob(GateWorld):
         self._answers: dict[str, asyncio.Future[Answer]] = {}
         self._work = asyncio.Queue()
         self._lives = lives
+        checks = RecordedChecks(self, self.writer)
         self._new_gate = partial(
-            Gate, self.files, self.log, RecordedChecks(self, self.writer), width, jobs=self
+            Gate, self.files, self.log, checks, width, jobs=self, are_checking=self._are_checking
         )
         self.gate = self._new_gate()
         recheck = "recheck" if project.has_recheck else ""
@@ -139,6 +142,10 @@ class GateJob(GateWorld):
         self.log.add(self.record(proposed, path, round_))
         self._work.put_nowait(self.state.queue[-1].proposal)
         return await self._answers[path]
+
+    async def _are_checking(self, paths: Sequence[str]) -> bool:
+        spans = (goal.checks for goal in self.goals if goal.path in paths)
+        return all(start <= self.loop.time() < end for start, end in spans)
 
     async def job(self, job_id: str) -> SimpleNamespace:
         """See `Jobs`."""

@@ -156,8 +156,10 @@ class Handlers:
         )
         checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), self.writer, redact)
         quotas = QuotaRule(finders, snapshots, redact, outputs)
+        jobs = self._fleet.jobs()
+        are_checking = RedisActivities(self._fleet.redis, self._fleet.redis_prefix).are_checking
         gate = Gate(
-            self.files, self.records, checks, settings.gate_checks, snapshots, quotas, self._fleet.jobs()
+            self.files, self.records, checks, settings.gate_checks, snapshots, quotas, jobs, are_checking
         )
         return RunnerTasks(gate, self.workspaces, sandboxed)
 

@@ -58,7 +58,7 @@ class JobChecks:
     """What a job's agents in one worker know of its check. They share and update it."""
 
     durations: dict[str, float] = field(default_factory=dict)
-    """The latest duration of each command, by its name."""
+    """The duration of each command, by its name: with a gate the shortest, and otherwise the latest."""
     scratch_seconds: float = 0.0
     """See `Checked.scratch_seconds`."""
     failures: LRUCache[Hashable, CheckFailure] = field(default_factory=lambda: LRUCache(64))
@@ -195,14 +195,20 @@ class AgentCheck:
                 return None
             runs[0] = first = await run_check(commands, edited, self.seconds, Reuse.SAME_TREE)
         if first.has_passed:
-            durations.update(first.durations)
+            self._measure(first)
         if self._may_show_for_free(commands, first):
-            if not (await run_check(commands, tree, limit, Reuse.NONE)).has_passed:
+            if not await _passes_with_same_caches(commands, tree, limit, first):
                 return None
             self._warm_causes.add(first.cause)
             return CheckFailure(command, first, is_warm=True)
         is_blamed = await self._investigate(commands, tree, edited, runs) is Blame.CHANGE
         return CheckFailure(command, runs[-1]) if is_blamed else None
+
+    def _measure(self, passed: CommandOutcome) -> None:
+        """Note a run's durations. Agents that slow each other down must not cost the next one its run."""
+        durations = self.job.durations
+        for name, seconds in passed.durations.items():
+            durations[name] = min(seconds, durations.get(name, seconds)) if self.is_gated else seconds
 
     def _first_limit(self, commands: SnapshotCommands) -> float:
         if self.is_gated:
@@ -262,3 +268,13 @@ class AgentCheck:
             return outcome.has_passed
 
         return await investigate(fails_with_edits, passes_without_edits)
+
+
+async def _passes_with_same_caches(
+    commands: SnapshotCommands, tree: SnapshotTree, seconds: float, failure: CommandOutcome
+) -> bool:
+    """Run the control of a warm failure. It blames nobody, so a remembered pass is enough."""
+    control = await run_check(commands, tree, seconds, Reuse.SAME_TREE)
+    if control.has_older_pass and failure.has_build_cache and not control.has_build_cache:
+        control = await run_check(commands, tree, seconds, Reuse.NONE)
+    return control.has_passed

@@ -90,6 +90,13 @@ class RedisActivities:
         stored = zip(task_ids, raws, strict=True)
         return {task_id: _ACTIVITIES.decode(raw) for task_id, raw in stored if isinstance(raw, bytes)}
 
+    async def are_checking(self, task_ids: Sequence[str]) -> bool:
+        """Return whether all these tasks run the check after a turn; False if Redis is unavailable."""
+        with suppress(RedisError, OSError):
+            running = await self.read(task_ids)
+            return all(task_id in running and running[task_id].check_since for task_id in task_ids)
+        return False
+
     async def request_draft(self, task_id: str, seconds: float) -> bool:
         """Ask a running agent's worker to store its draft now. Return whether it has done so in time."""
         with suppress(RedisError, OSError):  # this includes the timeout

@@ -9,7 +9,8 @@ from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
 ROUND_SECONDS = 4.0
 """About the time that it takes to return a change from the gate to its agent, in a new checkout."""
-MIN_SHARERS = 4
+MIN_SHARERS = 3
+"""Most changes pass, so even few agents get no warm run that takes nearly as long as one from scratch."""
 WASTED_RUNS = 2
 """About the runs from scratch that are saved if a failure is found after a turn, and not by the gate."""
 OVERDUE_FACTOR, MIN_OVERDUE_SECONDS = 3, 120.0

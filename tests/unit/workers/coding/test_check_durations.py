@@ -12,7 +12,9 @@ from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, JobChecks
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.tasks.checks.commands.timings import KEPT_RUNS, CommandTimes
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.agents.agent_rounds import Agent
 from tests.support.worlds.checkout_world import CheckoutWorld, collect
@@ -63,7 +65,7 @@ def test_a_slow_command_is_left_to_the_gate_if_there_is_one(turn, is_gated, comm
 
 
 @pytest.mark.parametrize(
-    ("scratch", "agents", "runs"), [(50, 3, 1), (22, 3, 1), (18, 3, 0), (50, 30, 0), (50, 1, 0)]
+    ("scratch", "agents", "runs"), [(50, 3, 1), (16, 3, 1), (14, 3, 0), (50, 30, 0), (50, 1, 0)]
 )
 def test_a_warm_run_is_made_if_all_of_them_cost_less_than_a_failure_at_the_gate(turn, scratch, agents, runs):
     assert turn.end(turn.check("10 10", {"": 10}, scratch_seconds=scratch, agents=agents)) is None
@@ -90,6 +92,35 @@ def test_a_command_that_turns_out_to_be_slow_is_not_run_for_the_next_agent(turn,
     for _ in range(3):
         assert turn.end(turn.check(command, durations)) is None
     assert len(turn.runs) == runs
+
+
+def test_a_run_that_has_shared_the_cores_costs_the_next_agent_no_run(turn):
+    durations = {"": 6}
+    for _ in range(3):
+        turn.end(turn.check("6 13", durations, scratch_seconds=14, agents=3))
+    assert len(turn.runs) == 3
+
+
+def test_later_jobs_go_by_the_shortest_of_the_latest_runs(tmp_path):
+    times = CommandTimes(tmp_path, "key")
+    read = []
+    for seconds in [6, *[13] * KEPT_RUNS]:
+        times.record(CommandOutcome(CheckOutcome.PASSED, seconds=seconds))
+        read.append(times.read(has_build_cache=False))
+    assert read == [*[6] * KEPT_RUNS, 13]
+
+
+@pytest.mark.parametrize("had_build_cache", [True, False])
+def test_only_a_pass_with_the_same_caches_replaces_the_control_of_a_warm_failure(turn, had_build_cache):
+    class FailingNow(SnapshotCommands):
+        async def run(self, command, tree, seconds, part):
+            if tree.edited or part.reuse is Reuse.NONE:
+                return CommandOutcome(CheckOutcome.FAILED, exit_code=1, has_build_cache=True)
+            return CommandOutcome(CheckOutcome.PASSED, has_older_pass=True, has_build_cache=had_build_cache)
+
+    commands = FailingNow(turn.preparations, CheckSetup(check="test", fresh_check=True))
+    failure = turn.end(AgentCheck(commands, LIMIT, is_gated=True, agents=3))
+    assert bool(failure and failure.is_warm) == had_build_cache
 
 
 def test_a_hang_is_left_to_the_gate_and_spares_no_other_agent_its_run(turn):

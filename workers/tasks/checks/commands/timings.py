@@ -13,6 +13,7 @@ from pathlib import Path
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 
+KEPT_RUNS = 8
 _FILE_NAME = re.compile(r"[0-9a-f]{24}\.(warm|cold)|new\.[0-9a-f]{16}")
 
 logger = logging.getLogger(__name__)
@@ -27,21 +28,26 @@ class CommandTimes:
     """See `CommandPasses.key`."""
 
     def read(self, *, has_build_cache: bool) -> float | None:
-        try:
-            return float(self._path(has_build_cache).read_text())
-        except (OSError, ValueError):  # absent or damaged
-            return None
+        """Return the shortest duration: runs that have shared the cores overstate what one costs."""
+        return min(self._latest(has_build_cache), default=None)
 
     def record(self, outcome: CommandOutcome) -> None:
         if outcome.status is not CheckOutcome.PASSED:  # a failure may end a run early
             return
+        latest = [*self._latest(outcome.has_build_cache), outcome.seconds][-KEPT_RUNS:]
         new = self.directory / f"new.{secrets.token_hex(8)}"
         try:
             self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            new.write_text(str(outcome.seconds))
+            new.write_text(" ".join(map(str, latest)))
             new.replace(self._path(outcome.has_build_cache))
         except OSError as error:  # it is only measured again
             logger.warning("the duration of the check was not stored: %s", error)
+
+    def _latest(self, has_build_cache: bool) -> list[float]:
+        try:
+            return [float(word) for word in self._path(has_build_cache).read_text().split()]
+        except (OSError, ValueError):  # absent or damaged
+            return []
 
     def _path(self, has_build_cache: bool) -> Path:
         return self.directory / f"{self.key}.{'warm' if has_build_cache else 'cold'}"

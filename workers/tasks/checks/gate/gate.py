@@ -6,7 +6,7 @@ it may die at any moment, and two of them may serve one workspace.
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -23,7 +23,7 @@ from codeconvoy.schemas.gate_records import (
     GateSettings,
     HeadChecked,
 )
-from codeconvoy.schemas.job.gate import expects_proposals, gate_task
+from codeconvoy.schemas.job.gate import gate_task, tasks_on_the_way
 from codeconvoy.schemas.job.preflight import preflight_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.proposals import ProposalRecord
@@ -61,6 +61,8 @@ MAX_REMEMBERED = 64
 WAIT_FOR_OTHERS = 0.2
 """The share of a run for which a change waits for agents that still work, and might just miss it."""
 MAX_WAIT_SECONDS = 15.0
+MAX_WAIT_RUNS = 2
+"""The longest wait, in runs, for the last changes of a job while they are checked after their turns."""
 _WAITS_FOR = {
     Doubt.HEAD: f"it waits, because {RED_HEAD}",
     Doubt.INSTALL: "it is tried again for some minutes, because of a failure that may be an outage",
@@ -80,12 +82,15 @@ class Gate:
         snapshots: Snapshots | None = None,
         quotas: QuotaRule | None = None,
         jobs: Jobs | None = None,
+        are_checking: Callable[[Sequence[str]], Awaitable[bool]] | None = None,
     ) -> None:
         """`width` checks run at once for one workspace. Only with `snapshots` are weakened tests found.
 
-        Only with `jobs` does the gate wait for further proposals that are on their way.
+        Only with `jobs` does the gate wait for further proposals that are on their way. `are_checking`
+        returns whether all of some tasks run the check after a turn.
         """
         self._jobs = jobs
+        self._are_checking = are_checking
         self._snapshots, self._quotas = snapshots, quotas
         self._files, self._records, self._checks, self._width = files, records, checks, width
         self._workspaces, self._writer = files.workspaces, checks.writer
@@ -117,18 +122,23 @@ class Gate:
 
     async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
         """Return whether a short wait may save a run."""
-        seconds = min(WAIT_FOR_OTHERS * memory.latest, MAX_WAIT_SECONDS)
-        waited = abs(self._writer.now() - chosen[0].since) / 1000  # the author's clock may be ahead
-        if waited >= seconds or len(chosen) >= memory.batch_size:
+        now = self._writer.now()
+        waited = abs(now - chosen[0].since) / 1000  # the author's clock may be ahead
+        if waited >= MAX_WAIT_RUNS * memory.latest or len(chosen) >= memory.batch_size:
             return False
-        return await self._has_working_agents(chosen[0].job_id)
+        working = await self._working_tasks(chosen[0].job_id)
+        if working and self._are_checking and await self._are_checking(working):
+            memory.last_expected = now
+        in_vain = min(waited, (now - memory.last_expected) / 1000)
+        return working != [] and in_vain < min(WAIT_FOR_OTHERS * memory.latest, MAX_WAIT_SECONDS)
 
-    async def _has_working_agents(self, job_id: str) -> bool:
+    async def _working_tasks(self, job_id: str) -> list[str] | None:
+        """Return the tasks whose changes have yet to come; None if the job is too busy to be read."""
         try:
             job = await self._jobs.job(job_id) if self._jobs and job_id else None
-        except TornState:  # the job is busy
-            return True
-        return job is not None and expects_proposals(job)
+        except TornState:
+            return None
+        return tasks_on_the_way(job) if job else []
 
     async def check_head(
         self, head: WorkspaceView, task: Task, work: CheckWork, log: CommandLog | None = None
@@ -294,7 +304,7 @@ class Gate:
         first = stack.items[0]
         standing = memory.backlog.standing_of(first, _now(), patience_within(_settings(head).seconds))
         # One of the working agents may be about to repair the head.
-        if Doubt.HEAD in standing.expired and await self._has_working_agents(first.entry.job_id):
+        if Doubt.HEAD in standing.expired and await self._working_tasks(first.entry.job_id) != []:
             standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
         may_be_warm = _settings(head).fresh_check and first.entry.job_id not in gate.misled_jobs
         if not may_be_warm:

@@ -47,6 +47,8 @@ class CheckMemory:
     """The duration of the latest verdict, with `prepare`."""
     warm: float = 0.0
     """The same of the latest warm run; 0 if it has yet to be tried."""
+    last_expected: int = 0
+    """When all further changes of a job were last seen in their checks, in milliseconds since the epoch."""
     batch_size: int = FIRST_BATCH
     """The most proposals in the next stack. The larger a stack that fails, the longer the search in it."""
     backlog: Backlog = field(default_factory=Backlog)

@@ -24,6 +24,7 @@ from codeconvoy.workers.agents.model.edit_format import EditFlaw
 from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent, ignore_switch
 from codeconvoy.workers.agents.model.repo_map import repo_map
 from codeconvoy.workers.agents.validators import Validator
+from codeconvoy.workers.coding.programs.allowed_servers import check_server
 from codeconvoy.workers.coding.programs.program import OWN_OPTIONS, AgentProgram, model_of, program_of
 from codeconvoy.workers.coding.programs.program_check import check_program
 from codeconvoy.workers.coding.programs.subscriptions import remedy_without_key, subscription_of
@@ -112,6 +113,7 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
     known = _OPENAI_OPTIONS if model.provider == "openai" else _MODEL_OPTIONS
     _check_options(role, {**known, **OWN_OPTIONS, "wait_seconds": _NUMBER})
     check_prices(model)
+    check_server(program, os.environ)
     return program, agent_access(role, credentials).secret
 
 

@@ -38,6 +38,7 @@ from codeconvoy.workers.isolation.sandbox.host_view import interpreter_directori
 from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
 from codeconvoy.workers.isolation.toolchains.programs import outermost
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
+from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.sandboxes import toolchains_of
 from codeconvoy.workers.run_program import run_program
@@ -108,7 +109,9 @@ async def examine(
     try:
         connection = find_connection(settings)
     except ConvoyError as error:
-        findings.append(bad("connection", error))
+        expects_cluster = settings.kafka or settings.redis or processes
+        is_unset = isinstance(error, Unavailable) and not expects_cluster
+        findings.append(_no_fleet() if is_unset else bad("connection", error))
     else:
         findings.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
         findings += [finding async for finding in diagnose_broker(settings, connection, processes)]
@@ -121,6 +124,12 @@ async def examine(
     return [
         replace(finding, says=redact(finding.says), remedy=redact(finding.remedy)) for finding in findings
     ]
+
+
+def _no_fleet() -> Finding:
+    if remedy := container_remedy():
+        return Finding("connection", Grade.NOTE, "no broker is set, and a local fleet needs Linux", remedy)
+    return good("connection", "no fleet runs, and CONVOY_KAFKA is not set: `convoy run` starts a local one")
 
 
 async def _roles(

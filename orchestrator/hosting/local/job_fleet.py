@@ -5,7 +5,7 @@ The client calls this module, and passes a function `on_note` that shows notes t
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from enum import Enum, auto
 from functools import partial
@@ -53,7 +53,7 @@ from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.roles import CODING_AGENT
+from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.subscriptions import NOTICE, warn_of_login
 
 _NAMED_DIFFERENCES = 8
@@ -74,7 +74,10 @@ class FleetKind(Enum):
 
 def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here: bool = False) -> Preview:
     """Preview a job, and report warnings. If it `runs_here`, this machine must be able to run its roles."""
-    from codeconvoy.workers.roles.factory import check_declared  # imports all agents
+    # These import all agents.
+    from codeconvoy.workers.coding.programs.managed_settings import copy_managed
+    from codeconvoy.workers.coding.programs.program import program_of
+    from codeconvoy.workers.roles.factory import check_declared
 
     known = roles_of(settings)
     job_preview = preview(job, known, settings.cache)
@@ -86,13 +89,33 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
         try:
             check_declared(known[name], credentials)
             require_model(known[name], job_preview.spec.models)
+            if known[name].provider == CODING_AGENT:
+                for warning in copy_managed(program_of(known[name])).warnings:
+                    on_note(f"Warning: {warning}")
         except BadInput as error:
             if runs_here:
                 raise
             on_note(
                 f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {error}"
             )
+    try:
+        if runs_here or (not settings.kafka and has_standing_fleet(settings)):
+            _check_sandbox(settings, job_preview.spec, known)
+    except Unavailable as error:
+        if runs_here:
+            raise
+        on_note(f"Warning: {error}")  # `convoy up` may have another PATH, or CONVOY_UNSANDBOXED
     return job_preview
+
+
+def _check_sandbox(settings: Settings, spec: JobSpec, known: Mapping[str, Role]) -> None:
+    """Raise `Unavailable` if a job needs a sandbox, and this machine can't make one."""
+    from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
+
+    has_agents = any(known[name].provider == CODING_AGENT for name in roles_asked(spec))
+    has_commands = spec.check or spec.prepare or spec.until
+    if (has_agents or has_commands) and not settings.unsandboxed:
+        bubblewrap()
 
 
 @contextmanager

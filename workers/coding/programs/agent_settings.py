@@ -2,8 +2,9 @@
 
 import json
 import tomllib
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -37,3 +38,27 @@ def read_settings(path: Path, shape: type[T]) -> T:
         return decoding.convert(parsed, shape)
     except (OSError, ValueError, msgspec.ValidationError) as error:
         raise BadInput(str(path), f"can't be read: {error}", "Correct the file") from error
+
+
+def convert_settings(settings: object, shape: type[T], source: object) -> T:
+    """Return the fields of settings that `shape` has, or raise `BadInput` with the name of their source."""
+    try:
+        return decoding.convert(settings, shape)
+    except msgspec.ValidationError as error:
+        raise BadInput(str(source), f"can't be read: {error}", "Correct the file") from error
+
+
+def merge_settings(
+    lower: Mapping[str, Any], upper: Mapping[str, Any], *, joins_lists: bool = False
+) -> dict[str, Any]:
+    """Put settings on top of others. Tables are merged key by key."""
+    merged = dict(lower)
+    for name, value in upper.items():
+        match merged.get(name), value:
+            case dict(below), dict():
+                merged[name] = merge_settings(below, value, joins_lists=joins_lists)
+            case list(below), list() if joins_lists:
+                merged[name] = below + value
+            case _:
+                merged[name] = value
+    return merged

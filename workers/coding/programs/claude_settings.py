@@ -4,11 +4,18 @@ import os
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.coding.programs.agent_settings import is_on, read_settings
+from codeconvoy.workers.coding.programs.agent_settings import (
+    convert_settings,
+    is_on,
+    merge_settings,
+    read_settings,
+)
+from codeconvoy.workers.coding.programs.policy_helper import Policy, PolicyHelper, policy_of
 from codeconvoy.workers.llm.clouds.cloud import Platform
 from codeconvoy.workers.llm.clouds.credentials import TokenSource
 from codeconvoy.workers.token_command import CACHE_SECONDS
@@ -54,7 +61,22 @@ class ClaudeSettings(msgspec.Struct, rename="camel", omit_defaults=True):
 
 def managed_settings_files() -> list[Path]:
     """Return the files with an administrator's settings. Later ones override earlier ones."""
-    return [*MANAGED.glob("managed-settings.json"), *sorted(MANAGED.glob("managed-settings.d/*.json"))]
+    return [*MANAGED.glob("managed-settings.json"), *sorted(MANAGED.glob("managed-settings.d/[!.]*.json"))]
+
+
+def read_managed() -> tuple[dict[str, Any], Policy | None]:
+    """Return the administrator's settings that are in force, and the output of their helper if they have one.
+
+    Raises:
+        BadInput: a file can't be read, or the helper fails.
+    """
+    merged: dict[str, Any] = {}
+    for path in managed_settings_files():
+        merged = merge_settings(merged, read_settings(path, dict[str, Any]), joins_lists=True)
+    if not merged.get("policyHelper"):
+        return merged, None
+    policy = policy_of(convert_settings(merged["policyHelper"], PolicyHelper, MANAGED))
+    return merged if policy.managed_settings is None else policy.managed_settings, policy
 
 
 def read_claude_settings(directory: Path) -> ClaudeSettings:
@@ -63,13 +85,8 @@ def read_claude_settings(directory: Path) -> ClaudeSettings:
     Raises:
         BadInput: a file can't be read.
     """
-    merged = ClaudeSettings()
-    for path in (directory / "settings.json", *managed_settings_files()):
-        read = read_settings(path, ClaudeSettings)
-        read.env, read.model_overrides = merged.env | read.env, merged.model_overrides | read.model_overrides
-        values = {name: value for name, value in msgspec.structs.asdict(read).items() if value}
-        merged = msgspec.structs.replace(merged, **values)
-    return merged
+    own = msgspec.to_builtins(read_settings(directory / "settings.json", ClaudeSettings))
+    return convert_settings(merge_settings(own, read_managed()[0]), ClaudeSettings, MANAGED)
 
 
 def project_variables(start: Path) -> dict[str, tuple[Path, str]]:

@@ -15,7 +15,7 @@ from codeconvoy.workers.llm.clouds.credentials import TokenSource
 from codeconvoy.workers.llm.providers.servers import Account
 from codeconvoy.workers.llm.providers.tls import tls_of
 
-_URL_VARIABLES = {
+URL_VARIABLES = {
     Platform.BEDROCK: ("ANTHROPIC_BEDROCK_BASE_URL", "AWS_ENDPOINT_URL_BEDROCK_RUNTIME"),
     Platform.MANTLE: ("ANTHROPIC_BEDROCK_MANTLE_BASE_URL",),
     Platform.VERTEX: ("ANTHROPIC_VERTEX_BASE_URL",),
@@ -39,7 +39,7 @@ _PLACE_VARIABLES = {
 
 def chooses_server(platform: Platform, variable: str) -> bool:
     """Return whether a variable decides which server or which account of a cloud gets the requests."""
-    return variable in _URL_VARIABLES[platform] or bool(re.fullmatch(_PLACE_VARIABLES[platform], variable))
+    return variable in URL_VARIABLES[platform] or bool(re.fullmatch(_PLACE_VARIABLES[platform], variable))
 
 
 def cloud_account(settings: ClaudeSettings, environment: Mapping[str, str]) -> Account | None:
@@ -103,7 +103,7 @@ def _cloud(platform: Platform, settings: ClaudeSettings, variables: Mapping[str,
 
 
 def _url(cloud: Cloud, variables: Mapping[str, str]) -> str:
-    names = _URL_VARIABLES[cloud.platform]
+    names = URL_VARIABLES[cloud.platform]
     if url := _first(variables, *names):
         return url.rstrip("/")
     if cloud.platform is Platform.FOUNDRY:

@@ -8,15 +8,20 @@ from typing import Any
 
 import msgspec
 
-from codeconvoy.schemas import decoding
-from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.coding.programs.agent_settings import UnsupportedSetting, read_settings
+from codeconvoy.workers.coding.programs.agent_settings import (
+    UnsupportedSetting,
+    convert_settings,
+    merge_settings,
+    read_settings,
+)
 from codeconvoy.workers.llm.clouds.credentials import TokenSource
 from codeconvoy.workers.llm.providers.servers import SUBSCRIPTIONS, Account, is_same_server
 
 SYSTEM = Path("/etc/codex")
 """Holds an administrator's defaults, and the managed settings that override the user's."""
 _CONFIG = "~/.codex/config.toml"
+_REQUIRED = ("model_provider", "model_providers", "chatgpt_base_url")
+"""The settings of the server that requirements.toml overrides."""
 _CHATGPT = "https://chatgpt.com"
 _UNTIL_REFUSED = 1e9
 
@@ -90,28 +95,29 @@ def codex_account(directory: Path, default: Account, environment: Mapping[str, s
     )
 
 
+def read_requirements() -> dict[str, Any]:
+    """Return the administrator's rules, which no user may override."""
+    return read_settings(SYSTEM / "requirements.toml", dict[str, Any])
+
+
+def provider_urls(directory: Path) -> dict[str, str]:
+    """Return the address of each provider that Codex's settings define."""
+    return {name: provider.base_url for name, provider in _read(directory).model_providers.items()}
+
+
 def _read(directory: Path) -> _Settings:
     paths = (SYSTEM / "config.toml", directory / "config.toml", SYSTEM / "managed_config.toml")
     system, own, managed = (read_settings(path, dict[str, Any]) for path in paths)
-    merged = _merged(_merged(system, own), managed)
+    merged = merge_settings(merge_settings(system, own), managed)
     try:
         if profile := merged.get("profile"):
-            merged = _merged(_merged(merged, merged["profiles"][profile]), managed)
-        return decoding.convert(merged, _Settings)
+            merged = merge_settings(merge_settings(merged, merged["profiles"][profile]), managed)
     except (LookupError, TypeError, AttributeError):
         raise UnsupportedSetting(
             f"profile {merged['profile']!r}, which is not a table in {_CONFIG}"
         ) from None
-    except msgspec.ValidationError as error:
-        raise BadInput(_CONFIG, f"can't be read: {error}", "Correct the file") from error
-
-
-def _merged(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[str, Any]:
-    merged = dict(lower)
-    for name, value in upper.items():
-        are_tables = isinstance(value, dict) and isinstance(merged.get(name), dict)
-        merged[name] = _merged(merged[name], value) if are_tables else value
-    return merged
+    required = {name: value for name, value in read_requirements().items() if name in _REQUIRED}
+    return convert_settings(merge_settings(merged, required), _Settings, _CONFIG)
 
 
 def _token_source(auth: _Auth, provider: str, directory: Path) -> TokenSource:

@@ -106,8 +106,8 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     personal: Personal | None = None
     instructions: Instructions | None = None
     """None: it gets them in its first message."""
-    has_managed_settings: bool = False
-    """The program follows the rules that an administrator has set for Claude Code."""
+    managed: Literal["", "claude-code", "codex"] = ""
+    """The folder of /etc with the rules that an administrator has set for the program."""
     has_own_arguments: bool = False
     """A role has given arguments or a program of its own, so `--help` may not list the preset's options."""
     calls_model: bool = True

@@ -61,10 +61,12 @@ def for_cloud(preset: Preset, cloud: Cloud) -> Preset:
         settings["modelOverrides"] = cloud.overrides
     # The sandbox has no metadata service, and the clouds' libraries would wait for one.
     no_metadata = {"AWS_EC2_METADATA_DISABLED": "true", "METADATA_SERVER_DETECTION": "none"}
+    # With a key of Anthropic's, even a placeholder, a company's `forceLoginMethod` would apply.
+    keyless = {name: value for name, value in preset.environment.items() if name != "ANTHROPIC_API_KEY"}
     return msgspec.structs.replace(
         preset,
         connect=(flag, json.dumps(settings)),
-        environment={**preset.environment, **cloud.variables, **no_metadata, **mode},
+        environment={**keyless, **cloud.variables, **no_metadata, **mode},
     )
 
 

@@ -150,7 +150,7 @@ class AgentRuns:
             subscription = program.subscription
             url = "" if subscription else await forwarding.to_socket(socket)
             personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
-            self.warnings += await sandbox.in_thread(install_managed_settings, program.preset, sandbox)
+            self.warnings += await sandbox.in_thread(install_managed_settings, program, sandbox)
             variables = await (
                 forwarding.to_internet(sandbox.policy.refused)
                 if program.has_internet

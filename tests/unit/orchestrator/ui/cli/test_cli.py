@@ -269,7 +269,8 @@ def test_roles_and_doctor_speak_json(tmp_path: Path) -> None:
     assert roles["isort"]["can_run"] and not roles["generator"]["can_run"]
     assert "provider" in roles["generator"]["remedy"]
     done = convoy(tmp_path, "doctor", "-o", "json", CONVOY_OPENAI_API_KEY="sk-secret")
-    assert done.returncode == 1 and "sk-secret" not in done.stdout + done.stderr
+    assert done.returncode == 0
+    assert "sk-secret" not in done.stdout + done.stderr
     found = {finding["what"]: finding for finding in json.loads(done.stdout)}
-    assert found["connection"]["grade"] == "bad" and "CONVOY_KAFKA" in found["connection"]["remedy"]
+    assert found["connection"]["grade"] == "good"
     assert found["git"]["grade"] == "good" and "openai" in found["keys"]["says"]

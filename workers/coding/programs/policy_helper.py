@@ -1,0 +1,75 @@
+"""Runs `policyHelper`, the program with which an administrator computes Claude Code's managed settings.
+
+It runs outside the sandbox, since it may need the company's network, and may print credentials.
+"""
+
+import os
+import threading
+from typing import Any
+
+import msgspec
+from cachetools import TTLCache, cached
+
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.workers.run_program import run_program
+
+REUSE_SECONDS = 60.0
+"""The shortest interval at which Claude Code itself runs the helper again."""
+VERSION_SECONDS = 60.0
+
+
+class PolicyHelper(msgspec.Struct, frozen=True, rename="camel"):
+    """The value of the setting."""
+
+    path: str
+    timeout_ms: int = 10_000
+
+
+class Policy(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The output of a helper."""
+
+    managed_settings: dict[str, Any] | None = None
+    """If set, they replace those of all files."""
+    claude_md: str = ""
+    append_system_prompt: str = ""
+
+
+def policy_of(helper: PolicyHelper) -> Policy:
+    """Return the recent output of a helper.
+
+    Raises:
+        BadInput: it has failed, in which case Claude Code does not start either.
+    """
+    result = _run(helper)
+    if isinstance(result, str):
+        remedy = "Make it work where the worker runs, or ask your administrator"
+        raise BadInput(f"policyHelper {helper.path!r}", f"has failed: {result[:MAX_CAUSE_CHARS]}", remedy)
+    return result
+
+
+@cached(TTLCache(1, REUSE_SECONDS), lock=threading.Lock())
+def _run(helper: PolicyHelper) -> Policy | str:
+    """Return the output, or the cause of a failure. That is cached too, since a timeout takes long."""
+    if not os.path.isabs(helper.path):
+        return "its path is not absolute"
+    environment = {**os.environ, "CLAUDE_CODE_VERSION": _claude_version()}
+    try:
+        ended = run_program(
+            [helper.path], helper.timeout_ms / 1000, environment=environment, own_session=True
+        )
+        if ended.status:
+            return f"exit status {ended.status}: {ended.errors.strip() or 'no reason'}"
+        return decoding.from_json(ended.stdout.strip() or b"{}", type=Policy)
+    except (OSError, ValueError) as error:
+        return str(error)
+
+
+def _claude_version() -> str:
+    try:
+        return run_program(["claude", "--version"], VERSION_SECONDS, directory=os.sep).printed.partition(" ")[
+            0
+        ]
+    except OSError:  # a model role follows the same settings without the program
+        return ""

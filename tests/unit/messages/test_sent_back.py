@@ -27,7 +27,7 @@ from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.turn import Ended
-from codeconvoy.workers.coding.wording.messages import loop_message
+from codeconvoy.workers.coding.wording.messages import background_message, loop_message
 from codeconvoy.workers.git.commit_text import message_from, title_of
 from codeconvoy.workers.tasks.checks.commands.causes import find_cause
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite, end_of
@@ -368,3 +368,7 @@ def test_merge_by_a_model(message):
     text = model_prompt(context, RoleKind.MERGE)
     assert not any(strategy in text for strategy in (Strategy.THREE_WAY, Strategy.STRUCTURAL))
     message("sent_back/model_merge", text)
+
+
+def test_commands_left_in_the_background(message):
+    message("sent_back/background", background_message(["npm run dev"]))

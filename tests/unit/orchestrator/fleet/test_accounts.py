@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import server_lines
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.workers.coding.programs import claude_settings
-from codeconvoy.workers.coding.programs.subscriptions import Subscription, check_subscription
+from codeconvoy.workers.coding.programs.subscriptions import Subscription, check_subscription, warn_of_login
 from codeconvoy.workers.llm.provider import CallFailed
 from codeconvoy.workers.roles.factory import check_declared, coding_agent, open_provider
 from tests.support.models.accounts import reached
@@ -102,6 +102,26 @@ def test_a_subscriptions_token_has_a_second_name_for_the_mcp_server(configure):
     program, token = coding_agent(*configure("claude-code", CONVOY_CLAUDE_CODE_OAUTH_TOKEN="own-12345678"))
     assert (token, program.subscription.variables) == ("", {"CLAUDE_CODE_OAUTH_TOKEN": "own-12345678"})
     assert redactor_of(load_settings(), {}, os.environ, "")("own-12345678") == "[secret]"
+
+
+def test_a_login_of_codex_is_offered_first_and_is_not_deprecated(configure, tmp_path, caplog):
+    (tmp_path / "auth.json").write_text('{"tokens": {}}')
+    option = f'options.login = "{tmp_path}"'
+    with pytest.raises(BadInput) as caught:
+        check_declared(*configure("codex"))
+    assert caught.value.remedy.startswith(f"To use your subscription, set {option}")
+    warn_of_login(configure("codex", option)[0])
+    assert not caplog.text
+    warn_of_login(configure("claude-code", option)[0])
+    assert "deprecated" in caplog.text
+
+
+def test_codex_from_its_own_installer_keeps_its_whole_package(configure, tmp_path):
+    package = tmp_path / "release"
+    (package / "bin").mkdir(parents=True)
+    (package / "codex-package.json").touch()
+    (tmp_path / "codex").symlink_to((tmp_path / "codex").rename(package / "bin/codex"))
+    assert str(package) in coding_agent(*configure("codex", OPENAI_API_KEY="k"))[0].read_only
 
 
 def test_a_subscription_is_for_claude_code_only(configure):

@@ -1,6 +1,7 @@
 """A coding agent's structured answer counts only if the agent has written it, and it is valid."""
 
 import asyncio
+import json
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -24,8 +25,10 @@ class Unwatched(AgentRun):
         return ""
 
 
-def ask(script):
-    role = Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"argv": f"sh -c 'f={COUNT.path}; {script}'"})
+def ask(script, **options):
+    role = Role(
+        "r", RoleKind.EDIT, "", CODING_AGENT, options={"argv": f"sh -c 'f={COUNT.path}; {script}'", **options}
+    )
     checkout, calls = (
         SimpleNamespace(tree=SimpleNamespace(shared=())),
         SimpleNamespace(
@@ -69,3 +72,12 @@ def test_the_agent_gets_the_error_and_corrects_its_answer():
 def test_nothing_else_is_an_answer(script, reason):
     with pytest.raises(AgentError, match=reason):
         ask(script)
+
+
+@pytest.mark.sandbox
+def test_a_failure_names_what_was_denied_in_an_earlier_turn():
+    result = {"type": "result", "subtype": "success"}
+    denial = result | {"permission_denials": [{"tool_input": {"command": "make"}}]}
+    first, later = (json.dumps(json.dumps(event)) for event in (denial, result))
+    with pytest.raises(AgentError, match="It was not allowed to use make"):
+        ask(f"mkdir ~/ran && echo {first} || echo {later}", preset="claude-code")

@@ -264,6 +264,12 @@ def test_a_job_that_only_this_machine_would_do_needs_its_roles_here(job: Path) -
     assert done.returncode == 2 and "Error: roles.generator.provider: no provider is set" in done.stderr
 
 
+def test_without_bubblewrap_a_job_with_a_check_is_refused_before_it_starts(job: Path) -> None:
+    done = convoy(job.parent, "run", "job.yaml", "--check", "true")
+    assert done.returncode == 3
+    assert "Error: Sandbox: bubblewrap is not installed" in done.stderr
+
+
 def test_roles_and_doctor_speak_json(tmp_path: Path) -> None:
     roles = {role["name"]: role for role in json.loads(convoy(tmp_path, "roles", "-o", "json").stdout)}
     assert roles["isort"]["can_run"] and not roles["generator"]["can_run"]

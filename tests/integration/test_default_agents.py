@@ -165,7 +165,9 @@ def test_a_denial_costs_a_turn_only_if_no_work_came(place):
     )
     place.run({"role": "claude-code", "goal": "RUN rm a\nRUN touch b"})
     assert len(place.server.asked) == 3
-    ended = place.fleet.run_job(place.job({"role": "claude-code", "goal": "RUN rm b"}, max_rounds=1))
+    ended = place.fleet.run_job(place.job({"role": "claude-code", "goal": "RUN rm b"}))
+    assert "not allowed to use rm b" in ended["reason"]
+    assert "rounds" not in ended["reason"]
     assert ended["status"] == "failed" and "do not allow you to use rm b" in str(place.server.asked[-1].body)
 
 

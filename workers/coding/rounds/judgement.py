@@ -65,7 +65,9 @@ def objection_to(
     progress, paths = ended.progress, [edit.path for edit in collected.edits]
     if progress.denied and not (paths or progress.answer):
         named = messages.listed(progress.denied)
-        return Objection(f"it was not allowed to use {named}", messages.denied_message(progress.denied))
+        return Objection(
+            f"it was not allowed to use {named}", messages.denied_message(progress.denied), lacks_work=True
+        )
     if protected := protected_edits(task, collected):
         return protected
     if outside := outside_of(task, work, paths):
@@ -92,7 +94,7 @@ def objection_to(
             if summary
             else "it changed nothing, and did not say why"
         )
-        return Objection(reason, messages.no_change_message())
+        return Objection(reason, messages.no_change_message(), lacks_work=True)
     return None
 
 

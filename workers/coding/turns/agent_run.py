@@ -67,6 +67,8 @@ class Objection:
     check_cause: str = ""
     """Set if the fault is that the check fails."""
     failed_tests: Sequence[str] = ()
+    lacks_work: bool = False
+    """The agent has neither edited nor answered."""
 
     @property
     def phrase(self) -> str:
@@ -162,7 +164,8 @@ class AgentRun:
             reason += f". It was not allowed to use {messages.listed(list(denied))[:MAX_QUOTE_CHARS]}"
         if objection.check_cause and not objection.is_final:
             raise CheckStillFails(reason, objection.check_cause, objection.failed_tests)
-        raise AgentError(reason, retryable=not objection.is_final)
+        is_blocked = denied and objection.lacks_work  # another round would have the same permissions
+        raise AgentError(reason, retryable=not (objection.is_final or is_blocked))
 
     @property
     def usage(self) -> Usage | None:

@@ -22,6 +22,7 @@ SHELL, SEARCH = {"type": "function", "name": "shell"}, {"type": "web_search"}
 def test_a_call_goes_without_the_search_that_the_budget_cannot_hold(offering):
     calls = Mock(failure=None, _pause=Mock(is_on=False), _models=Mock(has_internet=True, platform=None))
     calls._models.role.provider = "openai"
+    calls._models.budgets = AsyncMock()
     calls._read = lambda http, body: AgentCalls._read(calls, http, body)
     calls._whole_reply = AsyncMock(side_effect=[OverBudget("too little"), "reply"])
     body = json.dumps({"model": "m", **offering(SHELL, SEARCH)}).encode()

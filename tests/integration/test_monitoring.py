@@ -153,9 +153,10 @@ def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
     slow_redis = forward(port, there.port, lambda: network.delay)
     Thread(target=asyncio.run, args=(slow_redis,), daemon=True).start()
     with models.server:
-        roles, keys = ROLES.format(url=models.server.url) + tickets.role(2), {"OPENAI_API_KEY": "secret"}
+        roles = ROLES.format(url=models.server.url) + tickets.role(2)
+        variables = {"OPENAI_API_KEY": "secret", "CONVOY_CEILING_FLEET_DAY_USD": "10000"}
         with ProcessFleet(
-            kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys
+            kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=variables
         ) as fleet:
 
             def has_moved() -> bool:
@@ -210,7 +211,7 @@ def test_the_processes_report_their_build_and_their_servers(watched: Watched) ->
 @pytest.mark.parametrize("dashboard", PANELS)
 def test_every_panel_has_data_after_a_job_with_a_conflict(watched: Watched, dashboard: str) -> None:
     def has_data(query: str) -> bool:
-        query = query.replace("$__rate_interval", "10s")
+        query = query.replace("$__rate_interval", "10s").replace("$role", ".*").replace("$owner", ".*")
         found = watched.prometheus.ask(
             "query_range", query=query, start=watched.began, end=time.time(), step="1s"
         )["result"]

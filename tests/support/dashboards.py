@@ -5,17 +5,21 @@ import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 
-from grafana_foundation_sdk.builders import common, prometheus, timeseries
-from grafana_foundation_sdk.builders.dashboard import Dashboard, DatasourceVariable
+from grafana_foundation_sdk.builders import common, prometheus, stat, timeseries
+from grafana_foundation_sdk.builders.dashboard import Dashboard, DatasourceVariable, QueryVariable
 from grafana_foundation_sdk.cog.encoder import JSONEncoder
-from grafana_foundation_sdk.models.common import LegendDisplayMode, TooltipDisplayMode
-from grafana_foundation_sdk.models.dashboard import DataSourceRef
+from grafana_foundation_sdk.models.common import BigValueColorMode, LegendDisplayMode, TooltipDisplayMode
+from grafana_foundation_sdk.models.dashboard import DataSourceRef, VariableOption, VariableRefresh
 
 DIRECTORY = Path(__file__).parents[2] / "deploy" / "grafana"
 PANELS: Mapping[str, Mapping[str, str]] = tomllib.loads((DIRECTORY / "panels.toml").read_text())
 """Queries by dashboard and title."""
 WIDTH, HEIGHT = 8, 8
 """Of a panel; a dashboard is 24 wide."""
+SUMMARY = "summary"
+FILTERS = {"role": "convoy_agents", "owner": "convoy_owner_jobs_total"}
+"""The labels by which a dashboard can be filtered, each with the metric that lists its values."""
+SOURCE = DataSourceRef(type_val="prometheus", uid="${datasource}")
 
 
 def written() -> Mapping[Path, str]:
@@ -23,6 +27,7 @@ def written() -> Mapping[Path, str]:
     return {
         DIRECTORY / "dashboards" / f"{title.split()[-1]}.json": _dashboard(title, panels)
         for title, panels in PANELS.items()
+        if title != SUMMARY
     }
 
 
@@ -35,9 +40,42 @@ def _dashboard(title: str, panels: Mapping[str, str]) -> str:
         .time("now-6h", "now")
         .with_variable(DatasourceVariable("datasource").type("prometheus"))
     )
+    for label in FILTERS:
+        if any(f"${label}" in query for query in panels.values()):
+            made.with_variable(_filter(label))
+    if title == "the fleet":
+        for name, query in PANELS[SUMMARY].items():
+            made.with_panel(_figure(name, query))
     for name, query in panels.items():
         made.with_panel(_panel(name, query))
     return JSONEncoder(sort_keys=True, indent=1).encode(made.build()) + "\n"
+
+
+def _filter(label: str) -> QueryVariable:
+    return (
+        QueryVariable(label)
+        .datasource(SOURCE)
+        .query(f"label_values({FILTERS[label]}, {label})")
+        .refresh(VariableRefresh.ON_TIME_RANGE_CHANGED)
+        .multi(True)
+        .include_all(True)
+        .all_value(".*")  # also matches jobs without an owner
+        .current(VariableOption(text="All", value="$__all"))
+    )
+
+
+def _figure(title: str, query: str) -> stat.Panel:
+    return (
+        stat.Panel()
+        .title(title)
+        .unit(_unit(query))
+        .span(WIDTH // 2)
+        .height(HEIGHT // 2)
+        .color_mode(BigValueColorMode.NONE)
+        .reduce_options(common.ReduceDataOptions().calcs(["lastNotNull"]))
+        .datasource(SOURCE)
+        .with_target(prometheus.Dataquery().expr(query).instant().ref_id("A"))
+    )
 
 
 def _panel(title: str, query: str) -> timeseries.Panel:
@@ -52,7 +90,7 @@ def _panel(title: str, query: str) -> timeseries.Panel:
         .height(HEIGHT)
         .legend(common.VizLegendOptions().show_legend(True).display_mode(LegendDisplayMode.LIST))
         .tooltip(common.VizTooltipOptions().mode(TooltipDisplayMode.MULTI))
-        .datasource(DataSourceRef(type_val="prometheus", uid="${datasource}"))
+        .datasource(SOURCE)
         .with_target(prometheus.Dataquery().expr(query).legend_format(legend).ref_id("A"))
     )
 
@@ -61,6 +99,8 @@ def _unit(query: str) -> str:
     """As the name of the metric says."""
     if "_usd_" in query:
         return "currencyUSD"
+    if "_ratio" in query:
+        return "percentunit"
     return "s" if re.search(r"_seconds(_bucket)?\b", query) else "short"
 
 

@@ -52,6 +52,7 @@ HEALTHY = {
     'convoy_submissions_total{outcome="refused"}': "0x40 1x20",
     'convoy_broker_reachable{component="git"}': "1x44 0 1x14",
     "convoy_redis_memory_used_ratio": "0.5x60",
+    'convoy_ceiling_used_ratio{scope="fleet"}': "0.7x60",
     'convoy_build_info{version="a"}': "1x60",
     'convoy_build_info{version="a",instance="second"}': "1x60",
 }
@@ -69,6 +70,7 @@ FAULTS: Mapping[str, Mapping[str, str]] = {
     "ConvoyBreakerOpen": {'convoy_breaker_state{provider="openai",state="closed"}': "0x60"},
     "ConvoyDeadLetters": {'convoy_dead_letters_total{engine="isort"}': "0x40 1x20"},
     "ConvoyBudgetNearlyUsedUp": {"convoy_jobs_nearly_out_of_budget": "1x60"},
+    "ConvoyCeilingNearlyReached": {'convoy_ceiling_used_ratio{scope="owner",owner="ci"}': "0.9x60"},
     "ConvoyJobsFailing": {'convoy_job_seconds_count{status="succeeded"}': "0+2x60"},
     "ConvoySubmissionsRefused": {'convoy_submissions_total{outcome="refused"}': "0x40 3x20"},
     "ConvoyBrokerLost": {'convoy_broker_reachable{component="git"}': "1x40 0x20"},
@@ -129,6 +131,7 @@ def test_what_models_cost_is_exposed_before_their_first_call() -> None:
     registry = CollectorRegistry()
     chain = Chain(Redis(), "p", ModelMetrics(registry), time.monotonic)
     chain.around(Role("a", RoleKind.EDIT, "", "openai", model="m"), Server())
+    JobMetrics(registry, lambda: 0)
     series = {sample.name for metric in registry.collect() for sample in metric.samples}
     queries = " ".join(PANELS["the money"].values())
     assert set(re.findall(r"(?:increase|rate)\((\w+)", queries)) <= series

@@ -82,6 +82,13 @@ groups:
           summary: "{{ $value }} jobs have used 90% of their budget"
           runbook: docs/guides/runbook.md#a-budget-is-nearly-used-up
 
+      - alert: ConvoyCeilingNearlyReached
+        expr: max by (scope, owner) (convoy_ceiling_used_ratio) > 0.8
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ or $labels.owner $labels.scope }} has used {{ $value | humanizePercentage }} of today's ceiling"
+          runbook: docs/guides/runbook.md#a-ceiling-is-nearly-reached
+
       - alert: ConvoyJobsFailing
         expr: >
           sum(increase(convoy_job_seconds_count{status=~"failed|timed_out|partial"}[60m])) > 2.5

@@ -13,6 +13,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Dispatch
 from codeconvoy.schemas.job.waits import next_wait
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobFinished, JobStatus, RoundAnswered
+from codeconvoy.schemas.job_updates import JobEnded, JobUpdate
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.votes import PERSON
@@ -35,6 +36,7 @@ def problems(fleet: SimulatedFleet) -> list[str]:
     for part in (
         _ends,
         _answers,
+        _updates,
         _waits,
         _needs,
         _prompt,
@@ -82,6 +84,20 @@ def _ends(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
             yield f"{plan.job_id} has ended as {ends}"
         elif (JobStatus.TIMED_OUT, "") in {(status, "") for status, _ in ends}:
             yield f"{plan.job_id} timed out"
+
+
+def _updates(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
+    """Each job's end is announced under its key, with one id and the status that its log has."""
+    announced = set()
+    for record in records_of(fleet.broker, fleet.topics.submission_updates):
+        if isinstance(update := msgspec.json.decode(record.value, type=JobUpdate), JobEnded):
+            announced.add((record.key, update.status, update.id))
+    ends = {
+        fact.job_id: fact.payload.status for fact in folded.facts if isinstance(fact.payload, JobFinished)
+    }
+    for job in fleet.plan.jobs:
+        if (statuses := [status for key, status, _ in announced if key == job.key]) != [ends.get(job.job_id)]:
+            yield f"the end of {job.job_id} was announced as {statuses}"
 
 
 def _answers(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:

@@ -57,8 +57,8 @@ async def why_red(access: WorkspaceAccess, name: str, work: ImportWork) -> str:
             continue
         if (check := last_check(job)) is not None:
             return "" if check.passed else f"{branch} has work of job {job_id}, which has failed its check"
-        if job.ended and job.spec.check and number > (view.gate.green or 0):
-            return f"{branch} has unchecked work of job {job_id}, which has ended as {job.status}"
+        if job.spec.check and number > (view.gate.green or 0):
+            return f"{branch} has unchecked work of job {job_id}"
     return ""
 
 

@@ -75,7 +75,7 @@ def test_the_design_page_names_who_writes_each_topic() -> None:
         name = f"{TOPICS.prefix}.{topic.replace('<role>', 'merge')}"
         expected = {kinds.get(who, "workers") for who, access in ACCESS.items() if name in access.writes}
         assert set(writers.split(", ")) - {"`convoy`"} in (expected, {"every process"}), topic
-    assert len(rows) == 8
+    assert len(rows) == 9
 
 
 def test_programs_that_submit_may_do_nothing_else() -> None:

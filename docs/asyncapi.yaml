@@ -1178,18 +1178,6 @@ components:
             - $ref: '#/components/schemas/RuleCommand'
             - $ref: '#/components/schemas/GoalCommand'
             - $ref: '#/components/schemas/ProceedCommand'
-            discriminator:
-              propertyName: command
-              mapping:
-                tell: '#/components/schemas/TellCommand'
-                answer: '#/components/schemas/AnswerCommand'
-                approve: '#/components/schemas/ApproveCommand'
-                reject: '#/components/schemas/RejectCommand'
-                cancel: '#/components/schemas/CancelCommand'
-                retry: '#/components/schemas/RetryCommand'
-                rule: '#/components/schemas/RuleCommand'
-                goal: '#/components/schemas/GoalCommand'
-                proceed: '#/components/schemas/ProceedCommand'
         commands:
           description: The commands for a person at a terminal.
           type: array

@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
 )
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.job_file.owner_checks import parse_label
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import IssueLink, JobSpec, PullRequestSpec
 from codeconvoy.schemas.paths import check_workspace
@@ -181,7 +182,7 @@ def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
         human=_with_given(spec.human, wait_for_answers=options.get("wait_for_answers")),
         budget=_with_given(spec.budget, task_usd=options.get("task_budget")),
         owner=options.get("owner"),
-        labels=spec.labels | parse_labels(options.get("label") or ()),
+        labels=spec.labels | _labels_of(options.get("label") or ()),
         escalate=options.get("escalate"),
         groundwork=options.get("groundwork"),
         pilot=options.get("pilot"),
@@ -191,17 +192,10 @@ def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
     )
 
 
-def parse_labels(given: Sequence[str] | Mapping[str, str]) -> dict[str, str]:
-    """Return the labels of a mapping, or of texts like `team=payments`."""
+def _labels_of(given: Sequence[str] | Mapping[str, str]) -> dict[str, str]:
     if isinstance(given, Mapping):
         return dict(given)
-    labels = {}
-    for text in [given] if isinstance(given, str) else given:
-        name, separator, value = text.partition("=")
-        if not separator:
-            raise BadInput("--label", f"{text!r} has no value", "Write it like team=payments")
-        labels[name] = value
-    return labels
+    return dict(map(parse_label, [given] if isinstance(given, str) else given))
 
 
 def _with_given(struct: S, **values: Any) -> S:

@@ -172,6 +172,8 @@ def _schemas() -> dict[str, Any]:
         if "properties" in schema:
             for field, doc in field_docs(cls).items():
                 schema["properties"][field] = {"description": doc, **schema["properties"][field]}
+    # msgspec writes OpenAPI's form of a discriminator, which AsyncAPI refuses.
+    del found["PersonNeeded"]["properties"]["replies"]["items"]["discriminator"]
     return dict(sorted(found.items()))
 
 

@@ -7,6 +7,7 @@ import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import clock
+from codeconvoy.orchestrator.job_file.owner_checks import parse_label
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -25,7 +26,6 @@ from codeconvoy.orchestrator.views.cost import cents
 from codeconvoy.orchestrator.views.goals import GoalView, progress
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
-from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
@@ -72,7 +72,7 @@ def jobs(
     convoy jobs -o json | jq '.[0].reason'
     ```
     """
-    labels = {_parse_label(text) for text in label or ()}
+    labels = {parse_label(text) for text in label or ()}
 
     async def work(fleet: Fleet) -> None:
         from codeconvoy.orchestrator.views.inbox import (
@@ -109,13 +109,6 @@ def jobs(
         print_table(names, rows, cut="about")
 
     with_fleet(work)
-
-
-def _parse_label(text: str) -> tuple[str, str]:
-    name, separator, value = text.partition("=")
-    if not (name and separator):
-        raise BadInput("--label", f"{text!r} is not NAME=VALUE", "For example: --label team=payments")
-    return name, value
 
 
 def _owner_cells(summary: JobSummary) -> tuple[str, str]:

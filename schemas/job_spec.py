@@ -12,6 +12,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.campaign_records import Example, FailedTask
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck
@@ -391,6 +392,13 @@ def complete(spec: JobSpec) -> JobSpec:
     if spec.workspace:
         return spec
     return msgspec.structs.replace(spec, workspace=workspace_for(spec.repository, spec.ref))
+
+
+def parse_label(text: str) -> tuple[str, str]:
+    name, separator, value = text.partition("=")
+    if not (name and separator):
+        raise BadInput("--label", f"{text!r} is not NAME=VALUE", "For example: --label team=payments")
+    return name, value
 
 
 def workspace_for(repository: str, ref: str) -> str:

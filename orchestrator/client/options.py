@@ -18,9 +18,8 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
 )
 from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.job_file.loading import load
-from codeconvoy.orchestrator.job_file.owner_checks import parse_label
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import IssueLink, JobSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import IssueLink, JobSpec, PullRequestSpec, parse_label
 from codeconvoy.schemas.paths import check_workspace
 from codeconvoy.workers.git.remotes import find_remotes
 from codeconvoy.workers.git.source import open_source, ref_name

@@ -11,13 +11,6 @@ MAX_CHARS = 100
 _LABEL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}")
 
 
-def parse_label(text: str) -> tuple[str, str]:
-    name, separator, value = text.partition("=")
-    if not (name and separator):
-        raise BadInput("--label", f"{text!r} is not NAME=VALUE", "For example: --label team=payments")
-    return name, value
-
-
 def owner_problems(spec: JobSpec) -> Iterator[BadInput]:
     yield from _text_problems("owner", spec.owner)
     if spec.owner.startswith("("):

@@ -7,7 +7,6 @@ import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import clock
-from codeconvoy.orchestrator.job_file.owner_checks import parse_label
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -28,6 +27,7 @@ from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import parse_label
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
 from codeconvoy.workers.runtime.projection.job_search import (
     with_families,

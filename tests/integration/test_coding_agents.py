@@ -494,6 +494,34 @@ def test_real_agents_go_on_after_a_usage_limit_without_losing_a_round(place: Pla
     assert [files[f"{role}.txt"] for role in REAL_ROLES] == [b"1\n2\n"] * 2
 
 
+def test_real_agents_wait_at_a_ceiling_and_go_on_when_it_is_raised(kafka, redis_url, prefix, tmp_path):
+    with ModelServer(model=lambda asked: replace(editor(asked), usage=COSTLY), key=KEY) as server:
+        roles = REAL.format(agents=installed_agents(), url=server.url)
+        keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
+        with ProcessFleet(
+            kafka, redis_url, prefix, tmp_path / "fleet", roles=roles, environment=keys
+        ) as fleet:
+            fleet.launch_shared(*(set(CORE) - {"orchestrator"}), *REAL_ROLES)
+            fleet.start("orchestrator", CONVOY_CEILING_OWNER_DAY_USD="0.8")
+            place = Place(fleet, server, tmp_path)
+            jobs = {}
+            for role in REAL_ROLES:
+                task = {"role": role, "goal": "RUN echo 1 >> steps.txt\nRUN echo 2 >> steps.txt"}
+                jobs[role] = fleet.submit(place.job(task, max_rounds=1) | {"owner": role, "workspace": role})
+            stuck = r'convoy_agents\{[^}]*state="stuck"\}'
+            until(lambda: fleet["shared"].metric(stuck) == 2, "both tasks have given up their slots")
+            for role, job_id in jobs.items():
+                fleet.wait_job(job_id, lambda job: "UTC" in job.pauses.reported.reason, "the job is paused")
+                shown = fleet.convoy("status", job_id, "-o", "json").json()
+                assert f"00:00 UTC: the daily ceiling of $0.80 for owner '{role}'" in shown["paused"]
+            assert len(server.asked) == 2
+            fleet["orchestrator"].terminate()
+            fleet.start("orchestrator/1", CONVOY_CEILING_OWNER_DAY_USD="10")
+            for role, job_id in jobs.items():
+                assert fleet.ended(job_id).status == "succeeded", fleet.logs()
+                assert place.files(f"convoy/{role}")["steps.txt"] == b"1\n2\n"
+
+
 def test_agents_begin_again_without_paying_twice(place: Place) -> None:
     """Their workers are killed before the last reply. Others take over, when the workspace has moved on."""
     fleet, server = place.fleet, place.server

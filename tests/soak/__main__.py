@@ -4,9 +4,11 @@
 
 Faults and jobs are drawn from the seed. With `--brokers 3` one broker after the other is killed, and nothing
 else is done. With `--scaling`, workers come and go and Redis fails over, while coding agents work. With
-`--own-fleet`, the fleet that `convoy run` starts has to recover without help. The exit status is 1 if
-anything was lost, doubled, half visible or standing still, or if there was no fault or no audit; the logs of
-the run are kept then.
+`--own-fleet`, the fleet that `convoy run` starts has to recover without help. With `--owners`, three owners
+share a fleet and its ceilings.
+
+The exit status is 1 if anything was lost, doubled, half visible or standing still, or if there was no fault
+or no audit; the logs of the run are kept then.
 """
 
 import argparse
@@ -24,6 +26,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.soak.own_fleet import run_own_fleet
+from tests.soak.owners import run_owners
 from tests.soak.run import run
 from tests.soak.scaling import run_scaling
 
@@ -38,6 +41,7 @@ def main() -> int:
     scenario.add_argument("--brokers", type=int, choices=(1, 3), default=1, help="default: 1")
     scenario.add_argument("--scaling", action="store_true", help="scale workers instead of killing parts")
     scenario.add_argument("--own-fleet", action="store_true", help="strike the fleet of `convoy run`")
+    scenario.add_argument("--owners", action="store_true", help="three owners spend up to the ceilings")
     given = parser.parse_args()
     console, began = Console(stderr=given.output == "json"), time.monotonic()
     directory = Path(mkdtemp(prefix="convoy-soak-"))
@@ -50,6 +54,7 @@ def main() -> int:
         with terminating():
             soak = run_scaling if given.scaling else partial(run, is_cluster=given.brokers > 1)
             soak = run_own_fleet if given.own_fleet else soak
+            soak = run_owners if given.owners else soak
             report = soak(given.seed, given.minutes, directory, say)
     except ConvoyError as error:
         print(error, file=sys.stderr)

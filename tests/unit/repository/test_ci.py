@@ -23,7 +23,7 @@ def run_ci(directory, pattern, action):
 def test_the_counts_of_all_steps_are_added(tmp_path):
     done = run_ci(tmp_path, "test*", "echo '50 passed, 0 failed in 1 s'")
     assert done.returncode == 0
-    assert done.stdout.endswith("\n107 passed, 0 failed\n")
+    assert done.stdout.endswith("\n108 passed, 0 failed\n")
 
 
 @pytest.mark.parametrize(

@@ -512,7 +512,7 @@ def test_real_agents_wait_at_a_ceiling_and_go_on_when_it_is_raised(kafka, redis_
             until(lambda: fleet["shared"].metric(stuck) == 2, "both tasks have given up their slots")
             for role, job_id in jobs.items():
                 fleet.wait_job(job_id, lambda job: "UTC" in job.pauses.reported.reason, "the job is paused")
-                shown = fleet.convoy("status", job_id, "-o", "json").json()
+                (shown,) = fleet.convoy("jobs", "--owner", role, "-o", "json").json()
                 assert f"00:00 UTC: the daily ceiling of $0.80 for owner '{role}'" in shown["paused"]
             assert len(server.asked) == 2
             fleet["orchestrator"].terminate()

@@ -54,8 +54,8 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     many = testbed.count(SIZES[1], 6)
     with testbed.prefix() as prefix, commands(testbed, prefix, roles_file(20)) as fleet:
         year = _Year(testbed, fleet)
-        before = list(year.after(few))
-        after = list(year.after(many))
+        before = list(map(year.report, year.after(few)))
+        after = list(map(year.report, year.after(many)))
     for first, last in zip(before, after, strict=True):
         yield replace(
             last, name=f"{many:,} jobs: {last.name}", baseline_name=f"{few:,} jobs", baseline=first.value
@@ -76,6 +76,10 @@ class _Year:
         fleet.ask(partial(self._run_jobs, 1))
         self._first = fleet.job(_job_id(0))
         self._records = fleet.ask(_read_logs)
+
+    def report(self, figure: Figure) -> Figure:
+        self._testbed.say(f"{figure.name}: {figure.value:,.2f} {figure.unit}")
+        return figure
 
     def after(self, count: int) -> Iterator[Figure]:
         fleet = self._fleet
@@ -236,6 +240,11 @@ class _Year:
             if b'id="job-' not in page.read():
                 raise Wrong("the board's first page lists no job")
         seconds = time.monotonic() - began
+        # Old jobs must be reachable from there.
+        for path in (f"/?all=1&page={self._count}", f"/jobs/{_job_id(0)[:8]}"):
+            with browser.open(urllib.parse.urljoin(link, path), timeout=LIMIT_SECONDS) as page:
+                if b"ticket-" not in page.read():
+                    raise Wrong(f"the board shows no old job at {path}")
         board.kill()
         return seconds
 

@@ -20,8 +20,10 @@ from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.admin.operations.rights import OPERATOR, Grant
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER
 from codeconvoy.schemas.commands import CancelCommand
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, ReadDenied
 from codeconvoy.schemas.job_facts import JobFinished, JobStatus, JobSubmitted
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.bus.ranges import read_range
 from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet
 from tests.support.samples.git_repos import repository
 from tests.support.servers.secured_kafka import SecuredKafka, bindings_of, secured_kafka
@@ -119,6 +121,18 @@ def test_jobs_are_answered_though_the_updates_are_forbidden(kafka, fleet, denied
     log = fleet.members["orchestrator"].log()
     assert "updates for submitters" in log
     assert "restarting" not in log
+
+
+def test_a_denied_read_is_told_apart_so_that_a_worker_can_ask_for_an_archived_job(kafka, fleet):
+    kafka.grant(printed(fleet, "git"))
+    fleet.ask(lambda parts: parts.prepare())
+    fleet.environment["CONVOY_KAFKA_OPTIONS"] = options(kafka, "git")
+
+    async def read(parts):
+        with pytest.raises(ReadDenied):
+            await anext(read_range(parts.bus.reader(), TopicPartition(parts.topics.jobs, 0), 0, 1))
+
+    fleet.ask(read)
 
 
 def test_the_doctor_names_the_rights_that_are_missing(kafka: SecuredKafka, fleet: ProcessFleet) -> None:

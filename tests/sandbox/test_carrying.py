@@ -2,6 +2,7 @@
 
 import pytest
 
+from codeconvoy.orchestrator.actions.apply import prepare_apply
 from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
@@ -10,6 +11,8 @@ from codeconvoy.orchestrator.views.lookup import find_job, find_task
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import AcceptSpec
+from codeconvoy.workers.runtime.engine.archive import ArchivingFold
+from codeconvoy.workers.runtime.engine.archiver import Archiver
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
@@ -341,3 +344,20 @@ def test_an_update_joins_one_that_is_under_way(repo, jobs):
     assert joined.job_id == job_id
     assert joined.successor is None
     assert not joined.is_ending
+
+
+def test_an_archived_goal_is_told_carried_and_applied(repo, jobs, monkeypatch):
+    monkeypatch.setattr(ArchivingFold, "idle_states", 0)
+    monkeypatch.setattr(Archiver, "needs_sweep", lambda self, is_overdue: True)
+
+    async def are_archived():
+        return not await jobs.fleet.jobs().recent()
+
+    first = jobs.run("call a", "write b")
+    jobs.wait(jobs.memory.until(are_archived))
+    amend(repo)
+    jobs.tell(goal_ids(first)["call a"][:8], "write c")
+    jobs.wait(jobs.memory.until(are_archived))
+    jobs.wait(prepare_apply(jobs.fleet, first, repo)).apply()
+    assert texts_of(repo, "main").keys() == {"api", "list", "mine", "a.call", "b", "c"}
+    assert jobs.audit().clean

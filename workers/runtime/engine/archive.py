@@ -54,8 +54,8 @@ class ArchivingFold(FoldConsumer[S]):
         """Return the key of the state that a field of the hash is part of; None if it is part of none."""
 
     @abstractmethod
-    def shows_open_work(self, field: str, value: bytes) -> bool:
-        """Return whether this field keeps its state from being archived."""
+    def shows_open_work(self, field: str, value: bytes, age: int) -> bool:
+        """Return whether this field keeps its state in Redis, `age` offsets after the state's last record."""
 
     def is_kept(self, field: str) -> bool:
         """Return whether a field of an archived state can be read without the log."""
@@ -80,6 +80,8 @@ class KeyOffsets(msgspec.Struct, frozen=True, array_like=True):
 class ArchivedState(msgspec.Struct, frozen=True, array_like=True):
     offsets: KeyOffsets
     kept: dict[str, bytes]
+    restores: int = 0
+    """How often the state has come back before."""
 
     def pack(self) -> bytes:
         return zlib.compress(msgspec.msgpack.encode(self), wbits=-zlib.MAX_WBITS)

@@ -21,6 +21,9 @@ from codeconvoy.workers.runtime.store.reads import ReadFields
 
 MAX_RECORDS = 20_000
 """A state with more records stays in Redis, since its partition would wait too long for the replay."""
+MAX_RESTORES = 5
+"""A state that has come back so often stays until it has been idle for as long as it was in use. Otherwise a
+rebuild would replay the workspace of a nightly job once for each night."""
 STEP_FIELDS = 20_000
 """A sweep lets the engine fold new records after it has read or deleted this many fields."""
 GROWTH = 1.25
@@ -92,18 +95,24 @@ class Archiver:
         idle = {key: offsets for key, offsets in self._resident.items() if offsets.records <= MAX_RECORDS}
         names: dict[str, list[str]] = {key: [RESIDENT + key] for key in idle}
         kept: dict[str, dict[str, bytes]] = {key: {} for key in idle}
+        end = max((offsets.end for offsets in self._resident.values()), default=0)
         count = 0
         async for name, value in self._store.scan(self._partition, ""):
             if (key := self._fold.key_of(name)) is not None and key in idle:
                 names[key].append(name)
                 if self._fold.is_kept(name):
                     kept[key][name] = value
-                if self._fold.shows_open_work(name, value):
+                if self._fold.shows_open_work(name, value, end - idle[key].end):
                     del idle[key]
             count += 1
             if count % STEP_FIELDS == 0:
                 yield [], {}
         old = sorted(idle, key=lambda key: idle[key].end, reverse=True)[self._fold.idle_states :]
+        earlier = (await self._store.load(self._partition, [ARCHIVED + key for key in old])).fields
+        restores = {
+            key: archived_in(raw).restores + 1 if raw else 0 for key, raw in zip(old, earlier, strict=True)
+        }
+        old = [key for key in old if restores[key] < MAX_RESTORES or _is_abandoned(idle[key], end)]
         while old:
             keys: list[str] = []
             changes: FieldChanges = {}
@@ -112,6 +121,11 @@ class Archiver:
                 if self._resident[key] == idle[key] and key not in spared:
                     keys.append(key)
                     changes |= dict.fromkeys(names[key])
-                    changes[ARCHIVED + key] = ArchivedState(self._resident.pop(key), kept[key]).pack()
+                    state = ArchivedState(self._resident.pop(key), kept[key], restores[key])
+                    changes[ARCHIVED + key] = state.pack()
             yield keys, changes
         self._left = len(self._resident)
+
+
+def _is_abandoned(offsets: KeyOffsets, end: int) -> bool:
+    return end - offsets.end >= offsets.end - offsets.spans[0][0]

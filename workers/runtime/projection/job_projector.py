@@ -34,7 +34,7 @@ class JobConsumer(ArchivingFold[JobState]):
         return job_states.key_of(field) if field[1] == ":" else None
 
     @override
-    def shows_open_work(self, field: str, value: bytes) -> bool:
+    def shows_open_work(self, field: str, value: bytes, age: int) -> bool:
         return field.startswith(job_states.job_field("")) and job_states.header_in(value).is_open
 
     @override

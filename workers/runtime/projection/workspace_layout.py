@@ -42,6 +42,9 @@ from codeconvoy.workers.runtime.store.reads import ReadFields
 
 _HEAD = "w:"
 FORGOTTEN = "forgotten:"
+MAX_QUIET_OFFSETS = 1_000
+"""How long the rounds of a job keep a quiet workspace in Redis. They are deleted when the job ends, but not
+if it has moved to another workspace."""
 PART_BYTES = 500
 """About what a path, name, round or job takes in memory."""
 
@@ -84,11 +87,13 @@ class WorkspaceFold(ArchivingFold[S]):
         return field[2:].partition(":")[0] if field[1] == ":" else None
 
     @override
-    def shows_open_work(self, field: str, value: bytes) -> bool:
+    def shows_open_work(self, field: str, value: bytes, age: int) -> bool:
         if not field.startswith("r:"):
             return False
-        known = round_in(value)  # a job's rounds are deleted when it ends
-        return bool(known.job_id) or known.answer is None or is_conflict(known.answer)
+        known = round_in(value)
+        if known.job_id or known.answer is None:
+            return age < MAX_QUIET_OFFSETS
+        return is_conflict(known.answer)  # it waits for a person, and is found by a scan
 
 
 def is_conflict(answer: Answer) -> bool:

@@ -45,7 +45,8 @@ REAL_JOBS = 100
 REPEATS = 3
 AIM_BYTES = 2_000
 LIMIT_SECONDS = 900
-_UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_UUID = re.compile(rb"(?<!')[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+"""An id, except the quoted one that the agent writes into its file, whose hash must stay right."""
 _HOUR_MS = 3_600_000
 
 
@@ -68,9 +69,7 @@ class _Year:
     def __init__(self, testbed: BenchTestbed, fleet: ProcessFleet) -> None:
         self._testbed = testbed
         self._fleet = fleet
-        self._repo = repository(
-            testbed.directory / "repo", {f"f{n}.py": b"def f():\n    pass\n" for n in range(3)}
-        )
+        self._repo = repository(testbed.directory / "repo", {f"f{n}.txt": b"one\ntwo\n" for n in range(3)})
         self._count = 0
         fleet.share(*CORE, "generator")
         fleet.ask(partial(self._run_jobs, 1))
@@ -89,6 +88,8 @@ class _Year:
         testbed.say(f"{count:,} jobs are on the logs")
         erase_prefix(testbed.redis, fleet.prefix)
         rebuild = fleet.ask(self._start)
+        if not fleet.ask(lambda connected: connected.workspaces().changes(_name(count - 1))):
+            raise Wrong("the change of a generated job has not landed")
         with redis.Redis.from_url(testbed.redis) as client:
             used = sum(
                 client.memory_usage(key, samples=0) or 0 for key in client.scan_iter(f"*{fleet.prefix}:*")
@@ -132,7 +133,7 @@ class _Year:
         self._count += count
         job = {
             "repository": str(self._repo),
-            "tasks": [{"role": "generator", "path": "f1.py", "goal": "Edit"}],
+            "tasks": [{"role": "generator", "path": "f1.txt", "goal": "Edit"}],
             "pipeline": {"review": [], "test": []},
             "owner": "payments",
         }

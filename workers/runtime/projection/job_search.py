@@ -32,7 +32,7 @@ async def with_families(
 
 async def family_of(projection: Jobs, job: JobState) -> list[JobState]:
     """Return a job as it is now, with those that it continues or that continue it."""
-    return await with_families(projection, await projection.load([job.job_id]))
+    return await with_families(projection, (), [job_index.SUMMARY + job.job_id])
 
 
 async def jobs_matching(projection: Jobs, wanted: str) -> list[JobState]:
@@ -44,7 +44,7 @@ async def jobs_matching(projection: Jobs, wanted: str) -> list[JobState]:
 
 async def jobs_around(projection: Jobs, *jobs: JobState, workspaces: Iterable[str] = ()) -> list[JobState]:
     """Return the recent jobs, these ones, and all jobs of their workspaces and of these; with families."""
-    family = await with_families(projection, await projection.load(job.job_id for job in jobs))
+    family = await with_families(projection, (), [job_index.SUMMARY + job.job_id for job in jobs])
     names = {*workspaces, *(job.spec.workspace for job in family if job.spec)}
     known = [*family, *await projection.recent()]
     return await with_families(projection, known, map(job_index.by_workspace, names))

@@ -118,5 +118,5 @@ def test_a_state_that_keeps_coming_back_stays_until_it_is_abandoned():
     ],
 )
 def test_a_workspace_stays_for_a_running_job_or_a_conflict(job_id, kind, age, stays):
-    value = msgspec.msgpack.encode(Round(job_id=job_id, number=1, answer=Answer(kind=kind)))
+    value = msgspec.msgpack.encode(Round(job_id=job_id, number=1, answer=Answer(kind=kind, change=0)))
     assert WorkspaceProjector(CODEC, Topics()).shows_open_work(round_field("w", "t"), value, age) is stays

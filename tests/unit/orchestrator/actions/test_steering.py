@@ -162,7 +162,7 @@ def test_the_stronger_role_is_checked_before_the_job_starts(tmp_path, role, reas
     [
         {"command": "rule", "text": " "},
         {"command": "rule", "text": "x", "task_id": "t"},
-        {"command": "cancel"},
+        {"command": "cancel", "task_id": ""},
     ],
 )
 def test_a_command_that_could_be_taken_for_another_is_refused(fields):

@@ -18,8 +18,8 @@ from codeconvoy.workers.runtime.bus.tracing import OFF, Headers, Tracing
 from codeconvoy.workers.runtime.engine.handler import PoolLimits
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.leases import Leases
+from codeconvoy.workers.runtime.engine.loans import Loans
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
-from codeconvoy.workers.runtime.engine.sharing import Loads
 from tests.contract.bus_world import PARTITIONS, SECONDS, BusWorld, context_on, read_all
 from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
 
@@ -132,7 +132,7 @@ class Place:
     fails: Callable[[Sequence[Outgoing]], Exception | None] = lambda outputs: None
     tracing: Tracing = OFF
     leases: Leases = field(default_factory=NoLeases)
-    loads: Loads | None = None
+    loans: Loans | None = None
 
     @asynccontextmanager
     async def engine(
@@ -155,7 +155,7 @@ class Place:
             limits,
             hide,
             hurry,
-            loads=self.loads,
+            loans=self.loans,
         )
         stop = stop or asyncio.Event()
         running = asyncio.create_task(engine.run(stop))

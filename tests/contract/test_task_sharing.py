@@ -1,72 +1,103 @@
 """A free pool engine gets the tasks that wait for a full one, in memory and under both group protocols."""
 
-import asyncio
+from contextlib import asynccontextmanager
 from dataclasses import replace
-from itertools import product
+from functools import partial
+
+import pytest
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.schemas.errors import BusError
-from codeconvoy.workers.runtime.engine.pool_rebalances import PoolRebalances
-from codeconvoy.workers.runtime.engine.sharing import Load, RedisLoads, should_leave
+from codeconvoy.workers.runtime.engine.leases import RedisLeases
+from codeconvoy.workers.runtime.engine.loans import Loan, Receipt, RedisLoans
 from tests.contract.bus_world import BusWorld, run
-from tests.contract.pool_engines import LIMITS, place_in, until_true
+from tests.contract.pool_engines import LIMITS, place_in, until, until_true
 from tests.support.fakes.bus import MemoryBus
-from tests.support.fakes.engine_stores import MemoryLeases, MemoryLoads
 
 ONE_SLOT = replace(
     LIMITS, slots=1, renew_seconds=0.02, grace_seconds=0.0, lease_seconds=1_000, slow_seconds=0.2
 )
 
 
-def test_a_free_engine_gets_a_waiting_task_and_each_key_stays_in_order(world: BusWorld) -> None:
-    async def go() -> None:
-        async with place_in(world) as place:
-            place.leases, place.loads = MemoryLeases(), MemoryLoads()
-            async with place.engine(ONE_SLOT) as (_, one, _), place.engine(ONE_SLOT) as (_, other, _):
-                await place.send("a/gate-a", "a/after-a", "b/gate-b")
-                await until_true(lambda: one.running | other.running == {"gate-a", "gate-b"})
-                assert sorted(one.begun + other.begun) == ["gate-a", "gate-b"]
-                assert not one.ended + other.ended
-                first, second = (one, other) if one.running == {"gate-a"} else (other, one)
-                second.gates.setdefault("gate-a", asyncio.Event()).set()
-                first.gates["gate-a"].set()
-                # Now the second one is full, so the first has to join again for the rest.
-                await until_true(lambda: "after-a" in first.ended)
-                assert second.running == {"gate-b"} and first.ended[0] == "gate-a"
+@pytest.fixture
+def sharing(redis_url, prefix):
+    @asynccontextmanager
+    async def open_place(world=None):
+        world = world or BusWorld(MemoryBus().another, "sharing")
+        async with open_redis(redis_url) as redis, place_in(world) as place:
+            place.leases = RedisLeases(redis, prefix, "group")
+            place.loans = RedisLoans(redis, prefix, "group")
+            yield place
+
+    return open_place
+
+
+@asynccontextmanager
+async def full_and_free(place):
+    async with place.engine(ONE_SLOT) as (first, one, _), place.engine(ONE_SLOT) as (second, other, _):
+        # A task whose partition moves is delivered twice.
+        await until_true(lambda: bool(first._assigned and second._assigned))
+        await place.send("a/gate-a")
+        await until_true(lambda: bool(one.running | other.running))
+        yield (one, other) if one.running else (other, one)
+
+
+def test_a_free_engine_gets_waiting_tasks_once_and_each_key_stays_in_order(world, sharing):
+    async def go():
+        async with sharing(world) as place, full_and_free(place) as (full, free):
+            await place.send("a/after-a", "b/b1", "b/b2", "b/b3")
+            await place.until_landed("b1", "b2", "b3")
+            assert free.begun == ["b1", "b2", "b3"]
+            assert full.begun == ["gate-a"]
 
     run(go())
 
 
-def test_an_engine_whose_last_commit_fails_still_leaves_its_group(monkeypatch) -> None:
-    async def fail(rebalances, partitions) -> None:
-        monkeypatch.undo()
-        raise BusError("the commit has failed")
-
-    async def go() -> None:
-        async with place_in(BusWorld(MemoryBus().another, "sharing")) as place:
-            place.leases, place.loads = MemoryLeases(), MemoryLoads()
-            async with place.engine(ONE_SLOT) as (_, one, _), place.engine(ONE_SLOT) as (_, other, _):
-                await place.send("a/gate-a", "b/gate-b")
-                await until_true(lambda: bool(one.running | other.running))
-                monkeypatch.setattr(PoolRebalances, "give_back", fail)
-                await until_true(lambda: one.running | other.running == {"gate-a", "gate-b"})
+def test_a_lender_with_a_free_slot_leaves_a_lent_key_alone(sharing):
+    async def go():
+        async with sharing() as place, full_and_free(place) as (full, free):
+            await place.send("b/gate-b", "b/after-b")
+            await until_true(lambda: free.running == {"gate-b"})
+            full.gates["gate-a"].set()
+            await place.send("c/c")
+            await place.until_landed("gate-a", "c")
+            assert full.begun == ["gate-a", "c"]
 
     run(go())
 
 
-def test_nobody_leaves_unless_one_is_free_and_one_has_a_backlog() -> None:
-    leaving = {(own, other) for own, other in product(Load, Load) if should_leave(own, {other})}
-    assert leaving == {(Load.BACKLOG, Load.FREE)}
-    assert [own for own in Load if should_leave(own, set(Load))] == [Load.FULL, Load.BACKLOG]
+def test_a_task_that_its_borrower_puts_off_is_tried_again(sharing):
+    async def go():
+        async with sharing() as place, full_and_free(place) as (_, free):
+            await place.send("b/away")
+            await place.until_landed("away")
+            assert free.begun == ["away"] * 3
+
+    run(go())
 
 
-def test_redis_returns_the_recent_loads_of_the_others(redis_url: str, prefix: str) -> None:
-    async def go() -> None:
+def test_the_lender_runs_a_task_whose_borrower_has_died(sharing):
+    async def go():
+        async with sharing() as place, place.engine(replace(ONE_SLOT, lease_seconds=0.3)) as (_, work, _):
+            await place.send("a/gate-a", "b/b")
+            await until(partial(place.loans.exchange, "dies", 1), lambda answer: answer[1])
+            work.gates["gate-a"].set()
+            await place.until_landed("gate-a", "b")
+
+    run(go())
+
+
+def test_redis_lends_each_free_slot_once_and_forgets_silent_workers(redis_url, prefix):
+    async def go():
         async with open_redis(redis_url) as redis:
-            loads = RedisLoads(redis, prefix, "group")
-            await redis.hset(f"{prefix}:loads:group", "dead", "1 backlog")
-            assert await loads.exchange("a", Load.FULL) == set()
-            assert await loads.exchange("a", Load.FREE) == set()
-            assert await loads.exchange("b", Load.BACKLOG) == {Load.FREE}
+            loans = RedisLoans(redis, prefix, "group")
+            loan = Loan("a", "a/1", "t", 0, 2**60, b"\xff", b"\0\xfe", {"h": b"1"})
+            await redis.hset(f"{prefix}:loans:group", "dead", '{"time": 1, "free": 5, "messages": []}')
+            assert await loans.exchange("b", 1) == (0, [])
+            assert await loans.exchange("a", 0) == (1, [])
+            assert await loans.lend(loan)
+            assert not await loans.lend(loan)
+            assert await loans.exchange("b", 1) == (0, [loan])
+            await loans.send_receipt("a", Receipt("a/1", is_done=True))
+            assert await loans.exchange("a", 0) == (0, [Receipt("a/1", is_done=True)])
 
     run(go())

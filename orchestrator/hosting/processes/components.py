@@ -47,9 +47,9 @@ from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
 from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.leases import RedisLeases
+from codeconvoy.workers.runtime.engine.loans import RedisLoans
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
-from codeconvoy.workers.runtime.engine.sharing import RedisLoads
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import (
@@ -224,7 +224,7 @@ class ComponentMaker:
         attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
         leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
         # A workspace stays with its service worker, which has its caches and the gate's runs.
-        loads = None if role in SERVICE_SLOTS else RedisLoads(fleet.redis, fleet.redis_prefix, context.group)
+        loans = None if role in SERVICE_SLOTS else RedisLoans(fleet.redis, fleet.redis_prefix, context.group)
         topic, grace = fleet.topics.tasks(role), fleet.settings.grace_seconds
         # On its user's own machine the whole fleet stops, and that user waits for it.
         pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
@@ -241,7 +241,7 @@ class ComponentMaker:
                 fleet.redact,
                 self._skip_grace,
                 pause.hold,
-                loads,
+                loans,
             )
 
         return partial(_restarting, role, make, health, fleet.redact)

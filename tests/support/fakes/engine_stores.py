@@ -6,7 +6,6 @@ from typing_extensions import override
 
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, At, Attempt, Attempts
 from codeconvoy.workers.runtime.engine.leases import RELEASED, Lease, Leases
-from codeconvoy.workers.runtime.engine.sharing import Load, Loads
 
 
 class MemoryAttempts(Attempts):
@@ -75,15 +74,3 @@ class NoLeases(MemoryLeases):
     @override
     async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:
         return False
-
-
-class MemoryLoads(Loads):
-    """Loads in memory. They never expire."""
-
-    def __init__(self) -> None:
-        self.latest: dict[str, Load] = {}
-
-    @override
-    async def exchange(self, worker: str, load: Load) -> Collection[Load]:
-        self.latest[worker] = load
-        return {one for other, one in self.latest.items() if other != worker}

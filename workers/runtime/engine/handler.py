@@ -83,6 +83,6 @@ class PoolLimits:
     lease_seconds: float = 15.0
     """A lease that is not renewed for this long expires."""
     slow_seconds: float = 5.0
-    """About the time of a rebalance. Partitions move to a free worker only if tasks take longer."""
+    """Tasks are lent to a free worker only if they take longer than this."""
     report_seconds: float = 5.0
     """The interval at which the handler is shown the waiting tasks."""

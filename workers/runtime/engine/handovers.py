@@ -11,7 +11,8 @@ the handler then finds the task's answer or stored result, or continues its draf
 import asyncio
 import logging
 import uuid
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import Unavailable
@@ -52,6 +53,19 @@ class HeldLeases:
         self._count = 0
         self._changed = asyncio.Event()
 
+    def new_holder(self) -> str:
+        self._count += 1
+        return f"{self.owner}/{self._count}"
+
+    def adopt(self, lane: Lane, holder: str) -> None:
+        """Renew and release the lease with which a running task was borrowed."""
+        assert lane.running is not None, "the task has begun"
+        assert lane.task is not None, "the task has begun"
+        partition, key = lane.key
+        self._claims.append(_Claim(partition, holder, {key: (lane.running, lane.task)}, is_granted=True))
+        lane.task.add_done_callback(lambda _: self._changed.set())
+        self._changed.set()
+
     async def claim(self, lanes: Sequence[Lane], *, is_lost: bool = False) -> None:
         """Lease the keys of these running lanes, trying for `drain_seconds`. Mark them `is_leased`.
 
@@ -63,8 +77,7 @@ class HeldLeases:
                 continue
             partition, key = lane.key
             if partition not in claims:
-                self._count += 1
-                claims[partition] = _Claim(partition, f"{self.owner}/{self._count}", {})
+                claims[partition] = _Claim(partition, self.new_holder(), {})
             claims[partition].tasks[key] = lane.running, lane.task
             lane.task.add_done_callback(lambda _: self._changed.set())
         try:
@@ -146,6 +159,20 @@ class AwaitedLeases:
         """For each leased key: its last lease, whether that is still stored, and when either changed."""
         self._is_unavailable = False
         self._has_news = asyncio.Event()
+        self._leasing: set[tuple[Assignment, str]] = set()
+        """Keys whose leases are being written. The store may still have the release of an earlier one."""
+
+    @contextmanager
+    def leasing(self, assignment: Assignment, key: str) -> Iterator[None]:
+        """Hold back a key while the block leases it to another worker, and then until that lease ends."""
+        assert assignment.leased is not None, "the key was free"
+        assignment.leased |= {key}
+        self._leasing.add((assignment, key))
+        try:
+            yield
+        finally:
+            self._leasing.discard((assignment, key))
+            self._has_news.set()
 
     def add(self, assignment: Assignment) -> None:
         """Hold back all keys of a new assignment until its leases are read."""
@@ -169,8 +196,10 @@ class AwaitedLeases:
             for assignment in tuple(self._assigned.values()):
                 before = assignment.leased
                 if not assignment.is_ending:
-                    assignment.leased = await self._still_leased(assignment)
-                    is_freed |= assignment.leased != before
+                    leased = await self._still_leased(assignment)
+                    is_freed |= leased != before
+                    lent_meanwhile = frozenset(assignment.leased or ()).difference(before or ())
+                    assignment.leased = leased | lent_meanwhile
             self._is_unavailable = False
         except Unavailable as unavailable:
             if not self._is_unavailable:
@@ -183,6 +212,7 @@ class AwaitedLeases:
 
     async def _still_leased(self, assignment: Assignment) -> frozenset[str]:
         partition, keys = assignment.at.partition, assignment.leased
+        unwritten = frozenset(key for lender, key in self._leasing if lender is assignment)
         if keys is None:
             leases = await self._leases.take(partition, self._owner)
             keys = frozenset(leases)
@@ -190,13 +220,14 @@ class AwaitedLeases:
             leases = await self._leases.read(partition, sorted(keys))
         else:
             return keys
-        return frozenset(
-            [key for key in sorted(keys) if await self._is_held(assignment, key, leases.get(key))]
+        return unwritten.union(
+            [key for key in sorted(keys - unwritten) if await self._is_held(assignment, key, leases.get(key))]
         )
 
     async def _is_held(self, assignment: Assignment, key: str, stored: Lease | None) -> bool:
         """Return whether a key's holder still works on it. Release the key if the holder seems dead."""
         if stored == RELEASED:
+            self._seen.pop((assignment, key), None)
             return False
         now = asyncio.get_running_loop().time()
         last, was_stored, since = self._seen.get((assignment, key), (RELEASED, False, now))

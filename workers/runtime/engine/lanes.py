@@ -56,10 +56,18 @@ class Delivery:
     """The outputs of the task, while they are still to be written."""
     is_leased: bool = False
     """The task keeps running after its partition has moved."""
+    is_written: bool = False
+    """The task's outputs are on the log."""
+    is_lent: bool = False
+    """The task was lent, and has no receipt. It may have killed its borrower, so it is not lent again."""
 
     @property
     def at(self) -> tuple[int, int]:
         return self.record.partition, self.record.offset
+
+    @property
+    def key(self) -> Key:
+        return self.record.partition, self.record.key
 
     @property
     def size(self) -> int:
@@ -117,7 +125,7 @@ class Lanes:
         """Keys that wait for a retry."""
 
     def add(self, delivery: Delivery) -> None:
-        key = delivery.record.partition, delivery.record.key
+        key = delivery.key
         lane = self._lanes.get(key)
         if lane is None:
             lane = self._lanes[key] = Lane(key)
@@ -180,14 +188,48 @@ class Lanes:
         for lane in reversed(list(self._lanes.values())):
             self._queue(lane, is_first=True)
 
-    @property
-    def is_full(self) -> bool:
-        return self.running >= self._slots
+    def lend(self) -> Delivery | None:
+        """Take the next task out of line, if it waits only for a slot. The caller leases its key at once."""
+        kept: list[Lane] = []
+        lent = None
+        while lent is None and self.running >= self._slots and (lane := self._ready.next()) is not None:
+            lane.is_queued = False
+            if lane.waiting[0].is_lent or lane.waiting[0].outputs is not None:
+                kept.append(lane)
+            else:
+                lent = lane.waiting[0]
+                lent.is_lent = True
+                self._ready.move_back(lent.share)
+        for lane in reversed(kept):
+            self._queue(lane, is_first=True)
+        return lent
+
+    def is_waiting(self, lent: Delivery) -> bool:
+        """Return whether a lent task is still here, and has not started."""
+        lane = self._lanes.get(lent.key)
+        return lent.is_lent and lane is not None and bool(lane.waiting) and lane.waiting[0] is lent
+
+    def take_back(self, lent: Delivery, retry_at: float | None) -> None:
+        """Treat a lent task as if it had run here: it is done, or is retried."""
+        lane = self._lanes[lent.key]
+        self._ready.discard(lane)
+        self._begin(lane)
+        if retry_at is None:
+            self.give_back(lane)
+        else:
+            self.again(lane, retry_at)
+
+    def borrow(self, delivery: Delivery) -> Lane | None:
+        """Give another worker's task a spare slot, if there is one. It counts as running from then on."""
+        if not self.spare_slots or delivery.key in self._lanes:
+            return None
+        self.add(delivery)
+        return self.next()
 
     @property
-    def has_ready(self) -> bool:
-        """Whether a task waits for nothing but a slot."""
-        return bool(self._ready)
+    def spare_slots(self) -> int:
+        """The free slots that no task of this engine waits for."""
+        return 0 if self._ready or self._suspects or self._is_alone else self._slots - self.running
 
     @property
     def unblocks_at(self) -> float | None:
@@ -237,10 +279,11 @@ class Lanes:
     def _begin(self, lane: Lane) -> Lane:
         lane.is_queued = False
         lane.running = lane.waiting.popleft()
+        lane.running.is_lent = False
         self.waiting -= 1
         self.running += 1
         self._ready.take_slot(lane.running.share)
-        self._is_alone = lane.running.attempt.is_suspect
+        self._is_alone = self._is_alone or lane.running.attempt.is_suspect
         return lane
 
     def _release(self, lane: Lane, *, is_put_off: bool = False) -> Delivery:

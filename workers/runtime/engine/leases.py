@@ -1,4 +1,4 @@
-"""Stores which keys of a partition still have a task running in a worker that no longer owns the partition.
+"""Stores which keys of a partition still have a task running in a worker that does not own the partition.
 
 A lease has no expiry time in the store. Its holder counts it up, and the partition's owner ends it if the
 count is unchanged. So no clocks are compared, and neither an outage of Redis nor the loss of its data ends a

@@ -10,7 +10,7 @@ side by side:
 
 Tasks that finish out of order are in the commit's metadata (see `done_offsets`), so a crash repeats only the
 tasks in flight. A task that kills its process is found and given up (see `crash_counts`). Partitions come and
-go in `pool_rebalances`; running tasks outlast a stop in `grace_period`. A full engine leaves its partitions
+go in `pool_rebalances`; running tasks outlast a stop in `grace_period`. A full engine lends tasks
 to free ones in `sharing`.
 """
 
@@ -22,7 +22,6 @@ from functools import partial
 from typing import Any
 
 from codeconvoy.schemas.errors import BusError
-from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
@@ -40,9 +39,10 @@ from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler, Po
 from codeconvoy.workers.runtime.engine.handovers import AwaitedLeases, HeldLeases
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
 from codeconvoy.workers.runtime.engine.leases import Leases
+from codeconvoy.workers.runtime.engine.loans import Loans
 from codeconvoy.workers.runtime.engine.pool_rebalances import PoolRebalances
 from codeconvoy.workers.runtime.engine.pool_tasks import PoolTasks
-from codeconvoy.workers.runtime.engine.sharing import Loads, Sharing
+from codeconvoy.workers.runtime.engine.sharing import Sharing
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
 from codeconvoy.workers.runtime.engine.wakeup import woken_by
 
@@ -63,9 +63,9 @@ class PoolEngine:
         redact: Redact = str,
         hurry: asyncio.Event | None = None,
         pause: Callable[[], bool] = lambda: True,
-        loads: Loads | None = None,
+        loans: Loans | None = None,
     ) -> None:
-        """`hurry` and `pause` are those of the `GracePeriod`. Without `loads`, it shares no tasks."""
+        """`hurry` and `pause` are those of the `GracePeriod`. Without `loans`, it shares no tasks."""
         self._handler, self._context, self._topic = handler, context, topic
         self._limits = limits = limits or PoolLimits()
         self._metrics = context.metrics
@@ -75,7 +75,7 @@ class PoolEngine:
         self._lanes = Lanes(limits.slots)
         self._stops = Stops(context.bus, context.dead_letters, context.health, context.metrics)
         self._committer = Committer(self._assigned, attempts, limits.beat_seconds, self._commit)
-        self._starter = PoolTasks(
+        tasks = PoolTasks(
             handler=handler,
             context=context,
             limits=limits,
@@ -87,7 +87,8 @@ class PoolEngine:
             redact=redact,
             produce=self._produce,
             on_end=self._use_free_slot,
-        ).starter
+        )
+        self._starter = tasks.starter
         self._held = HeldLeases(leases, context.instance, limits, self._committer.forget_starts)
         self._awaited = AwaitedLeases(leases, self._held.owner, limits, self._assigned, self._start_freed)
         self._rebalances = PoolRebalances(
@@ -108,7 +109,15 @@ class PoolEngine:
             pause=pause,
             report_health=partial(self._report_health, progressed=True),
         )
-        self._sharing = loads and Sharing(loads, self._held.owner, limits, self._lanes, self._assigned)
+        self._sharing = loans and Sharing(
+            loans=loans,
+            leases=leases,
+            limits=limits,
+            lanes=self._lanes,
+            tasks=tasks,
+            held=self._held,
+            awaited=self._awaited,
+        )
         self._helpers: list[asyncio.Task[None]] = []
         self._polled_at = self._trusted_from = 0.0
 
@@ -123,8 +132,11 @@ class PoolEngine:
             stack.push_async_callback(self._handler.close)
             self._producer = context.bus.producer(f"{context.group}.{context.instance}")
             stack.push_async_callback(self._producer.close)
-            self._join()
-            stack.push_async_callback(self._close_consumer)
+            # Agents keep working while the broker is down, and their results are kept.
+            self._consumer = context.bus.consumer(
+                context.group, [self._topic], self._rebalances, context.instance, outlasts_outages=True
+            )
+            stack.push_async_callback(self._consumer.close)
             stack.push_async_callback(self._held.update)
             self._run_beside(stack, self._held.run())
             # An engine that is restarted in this process must not meet a task that has not ended yet.
@@ -133,63 +145,11 @@ class PoolEngine:
             self._run_beside(stack, self._awaited.run())
             self._run_beside(stack, self._committer.run())
             self._run_beside(stack, self._report_waiting())
-            await self._work_in_group(stop)
-            while not stop.is_set():
-                await self._stay_out_while_full(stop)
-                if not stop.is_set():
-                    self._join()
-                    await self._work_in_group(stop)
-            await self._finish()
-
-    def _join(self) -> None:
-        context = self._context
-        # Agents keep working while the broker is down, and their results are kept.
-        self._consumer = context.bus.consumer(
-            context.group, [self._topic], self._rebalances, context.instance, outlasts_outages=True
-        )
-
-    async def _close_consumer(self) -> None:
-        await self._consumer.close()
-
-    async def _work_in_group(self, stop: asyncio.Event) -> None:
-        """Turn the loop until `stop` is set, or a free worker should get the partitions."""
-        sharing = self._sharing
-        leaving = asyncio.create_task(sharing.until_due_to_leave() if sharing else _never())
-        try:
+            if self._sharing:
+                self._run_beside(stack, self._sharing.run(may_borrow=lambda: not stop.is_set()))
             with woken_by(stop, self._consumer):
-                await self._turn(lambda: stop.is_set() or leaving.done(), self._consumer)
-            if leaving.done():
-                leaving.result()
-        finally:
-            await _cancel(leaving)
-
-    async def _stay_out_while_full(self, stop: asyncio.Event) -> None:
-        logger.info(
-            "leaving the consumer group until a slot is free, so that a free worker gets waiting tasks"
-        )
-        await self._leave()
-        if left := [assignment.at for assignment in self._assigned.values()]:  # the broker has not answered
-            await self._rebalances.lost(left)
-        self._metrics.lag.set(0)
-        watching = asyncio.create_task(self._watch_broker())
-        try:
-            while self._lanes.is_full and not stop.is_set():
-                self._check_helpers()
-                self._report_health(progressed=False)
-                await sleep_unless(stop, self._limits.poll_seconds)
-        finally:
-            await _cancel(watching)
-
-    async def _watch_broker(self) -> None:
-        """Notice an outage without a consumer: it must not count against the time of running tasks."""
-        while True:
-            await asyncio.sleep(self._limits.lease_seconds)
-            try:
-                await self._context.bus.partition_counts([self._topic])
-            except OUTAGE_ERRORS:
-                self._context.health.is_broker_down = True
-            else:
-                self._context.health.is_broker_down = False
+                await self._turn(stop.is_set, self._consumer)
+            await self._finish()
 
     async def _report_waiting(self) -> None:
         while True:
@@ -288,7 +248,7 @@ class PoolEngine:
     def _use_free_slot(self, ended: Delivery) -> None:
         self._start()
         if self._sharing:
-            self._sharing.note_end()
+            self._sharing.note_end(ended)
         if ended.assignment.is_paused or ended.retries:  # the loop resumes partitions, and times retries
             self._consumer.wakeup()
 
@@ -329,10 +289,6 @@ class PoolEngine:
             assignment.offsets.read_again(offset)
             self._committer.touch(at.partition)
             await consumer.seek(at, offset + 1)
-
-
-async def _never() -> None:
-    await asyncio.Event().wait()
 
 
 async def _cancel(task: "asyncio.Task[None]") -> None:

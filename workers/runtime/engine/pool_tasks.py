@@ -50,12 +50,12 @@ class PoolTasks:
             lanes,
             attempts,
             limits.deaths,
-            begin=self._begin,
+            begin=self.begin,
             give_up=self._dead_letter,
             later=self._try_later,
         )
 
-    def _begin(self, lane: Lane) -> None:
+    def begin(self, lane: Lane) -> None:
         lane.task = asyncio.create_task(self._work(lane))
         lane.task.add_done_callback(partial(self._lanes.ended, lane))
 
@@ -65,12 +65,12 @@ class PoolTasks:
         assert delivery is not None, "it was chosen"
         reason = f"its process died {held.deaths} times while nothing else ran"
         delivery.outputs = self._give_up(delivery, "poison", reason, held.deaths)
-        self._begin(lane)
+        self.begin(lane)
 
     async def _work(self, lane: Lane) -> None:
         """Run one task, until its outputs are on the log or a retry is scheduled."""
         delivery, task = lane.running, lane.task
-        assert delivery is not None and task is not None, "begun by _begin"
+        assert delivery is not None and task is not None, "begun by `begin`"
         try:
             if delivery.outputs is None:
                 delivery.outputs = await self._run_traced(delivery)
@@ -142,9 +142,13 @@ class PoolTasks:
             except Refused as refused:
                 delivery.outputs = outputs = self._give_up(delivery, "refused", str(refused))
                 await self._produce(outputs)
+        delivery.is_written = True
         if self._is_owned(delivery) or not delivery.is_leased:
-            self._committer.done(delivery)
-            self._context.metrics.records.inc()
+            self.commit(delivery)
+
+    def commit(self, delivery: Delivery) -> None:
+        self._committer.done(delivery)
+        self._context.metrics.records.inc()
 
     def _is_owned(self, delivery: Delivery) -> bool:
         return self._assigned.get(delivery.record.partition) is delivery.assignment

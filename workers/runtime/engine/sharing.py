@@ -1,8 +1,8 @@
-"""Lets a free worker get the tasks that wait on a busy one's partitions.
+"""Lends the tasks that wait in a full worker to workers with free slots.
 
-A full worker leaves its consumer group until it has a free slot again. Kafka then gives its partitions to the
-workers that remain, and its running tasks continue under leases, as in any rebalance. That takes seconds, so
-it is done only among slow tasks, and only if one worker has a free slot while another has a task waiting.
+The lender leases a task's key, and sends the record. The borrower runs it like a task whose partition has
+moved away (see `handovers`), and sends a receipt, for which the lender commits the offset. If either dies
+or a message is lost, the partition's owner gets the task once the lease has ended. Only slow tasks are lent.
 
 Kafka's share groups would hand out single records, but in no order of keys, and librdkafka 2.16 can't renew
 the lock of a record whose task takes an hour.
@@ -10,125 +10,139 @@ the lock of a record whose task takes an hour.
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping
-from enum import StrEnum
-from typing import Protocol
-
-from redis.asyncio import Redis
-from typing_extensions import override
+from collections.abc import Callable
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.backoff import pause_after, sleep_unless
+from codeconvoy.workers.runtime.bus.protocol import Record
+from codeconvoy.workers.runtime.bus.record_limits import key_bytes, key_text
+from codeconvoy.workers.runtime.engine.done_offsets import Offsets
 from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.runtime.engine.handovers import AwaitedLeases, HeldLeases
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
-from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
-
-VALID_SECONDS = 6
-"""How long a reported load counts. An idle worker renews it after `PoolLimits.idle_poll_seconds`."""
+from codeconvoy.workers.runtime.engine.leases import Leases
+from codeconvoy.workers.runtime.engine.loans import Loan, Loans, Receipt
+from codeconvoy.workers.runtime.engine.pool_tasks import PoolTasks
 
 logger = logging.getLogger(__name__)
 
 
-class Load(StrEnum):
-    """What a worker reports to the others of its role."""
-
-    FREE = "free"
-    """It has a free slot, and no task for it."""
-    FULL = "full"
-    """Its tasks are slow, and take all slots."""
-    BACKLOG = "backlog"
-    """It is full, and a task waits only for a slot."""
-    CHANGING = "changing"
-    """Its tasks are quick, or its partitions have just changed."""
-
-
-def should_leave(own: Load, others: Collection[Load]) -> bool:
-    """Return whether a worker gives up its partitions.
-
-    One without a backlog leaves too: otherwise it might get the waiting task in place of the free worker.
-    """
-    return own in (Load.FULL, Load.BACKLOG) and {Load.FREE, Load.BACKLOG} <= {own, *others}
-
-
-class Loads(Protocol):
-    """The latest loads of a role's workers. They are hints: a wrong one only costs time."""
-
-    async def exchange(self, worker: str, load: Load) -> Collection[Load]:
-        """Report a worker's load, and return those of the others.
-
-        Raises:
-            Unavailable: the store can't be reached.
-        """
-        ...
-
-
-# A hash holds "SECONDS LOAD" for each worker, by the server's clock.
-_EXCHANGE = """
-local now, all, others = tonumber(redis.call('TIME')[1]), redis.call('HGETALL', KEYS[1]), {}
-for i = 1, #all, 2 do
-  local time, load = string.match(all[i + 1], '^(%d+) (.*)$')
-  if now - time > tonumber(ARGV[1]) then
-    redis.call('HDEL', KEYS[1], all[i])
-  elseif all[i] ~= ARGV[2] then
-    others[#others + 1] = load
-  end
-end
-redis.call('HSET', KEYS[1], ARGV[2], now .. ' ' .. ARGV[3])
-redis.call('EXPIRE', KEYS[1], ARGV[1])
-return others
-"""
-
-
-class RedisLoads(Loads):
-    """Loads in Redis."""
-
-    def __init__(self, redis: Redis, prefix: str, group: str) -> None:
-        self._key, self._script = f"{prefix}:loads:{group}", redis.register_script(_EXCHANGE)
-
-    @override
-    async def exchange(self, worker: str, load: Load) -> Collection[Load]:
-        with unavailable_on_error():
-            reported = await self._script(keys=[self._key], args=[VALID_SECONDS, worker, load.value])
-        return {candidate for candidate in Load if candidate.encode() in reported}
-
-
 class Sharing:
-    """Reports the load of one engine while it is in its group, and finds out when it should leave."""
+    """Lends and borrows the tasks of one engine."""
 
     def __init__(
-        self, loads: Loads, worker: str, limits: PoolLimits, lanes: Lanes, assigned: Mapping[int, Assignment]
+        self,
+        *,
+        loans: Loans,
+        leases: Leases,
+        limits: PoolLimits,
+        lanes: Lanes,
+        tasks: PoolTasks,
+        held: HeldLeases,
+        awaited: AwaitedLeases,
     ) -> None:
-        self._loads, self._worker, self._limits = loads, worker, limits
-        self._lanes, self._assigned = lanes, assigned
+        self._loans = loans
+        self._leases = leases
+        self._limits = limits
+        self._lanes = lanes
+        self._tasks = tasks
+        self._held = held
+        self._awaited = awaited
+        self._lent: dict[str, Delivery] = {}
+        """The tasks without a receipt, by the holder of their lease."""
+        self._borrowed: dict[Delivery, Loan] = {}
+        self._receipts: list[tuple[str, Receipt]] = []
+        """The receipts to send, each with its lender."""
         self._running: dict[Delivery, float] = {}
         """When each running task was first seen."""
         self._are_slow = False
         self._task_ended = asyncio.Event()
 
-    def note_end(self) -> None:
-        """Report the load at once, because a task has ended."""
-        if self._are_slow:
+    def note_end(self, delivery: Delivery) -> None:
+        """Report a free slot at once, and the end of a borrowed task."""
+        if loan := self._borrowed.pop(delivery, None):
+            self._receipts.append((loan.lender, Receipt(loan.holder, delivery.is_written)))
+        if loan or (self._are_slow and self._lanes.spare_slots):
             self._task_ended.set()
 
-    async def until_due_to_leave(self) -> None:
-        """Report the load until the engine should leave its group. Call it each time that it has joined."""
-        limits, clock = self._limits, asyncio.get_running_loop().time
-        partitions, changed_at = set(self._assigned), clock()
+    async def run(self, may_borrow: Callable[[], bool]) -> None:
+        """Share tasks until cancelled."""
+        limits = self._limits
         while True:
-            if partitions != self._assigned.keys():
-                partitions, changed_at = set(self._assigned), clock()
-            self._time_tasks(clock())
+            self._time_tasks(asyncio.get_running_loop().time())
             self._task_ended.clear()
-            load = self._load(is_settled=clock() - changed_at >= limits.slow_seconds)
             try:
-                others = await self._loads.exchange(self._worker, load)
-            except Unavailable as unavailable:  # without Redis there would be no leases either
-                logger.debug("failed to report the load, will retry: %s", unavailable)
-            else:
-                if should_leave(load, others) and self._lanes.is_full:
-                    return
-            pause = limits.renew_seconds if self._running else limits.idle_poll_seconds
+                await self._share(may_borrow)
+            except Unavailable as unavailable:
+                logger.debug("failed to share tasks, will retry: %s", unavailable)
+            pause = limits.renew_seconds if len(self._lanes) else limits.idle_poll_seconds
             await sleep_unless(self._task_ended, pause)
+
+    async def _share(self, may_borrow: Callable[[], bool]) -> None:
+        spare = self._lanes.spare_slots if may_borrow() else 0
+        free, messages = await self._loans.exchange(self._held.owner, spare)
+        for message in messages:
+            if isinstance(message, Receipt):
+                self._take_back(message)
+            else:
+                await self._borrow(message, may_borrow)
+        while self._receipts:
+            await self._loans.send_receipt(*self._receipts[0])
+            del self._receipts[0]
+        self._lent = {holder: lent for holder, lent in self._lent.items() if self._lanes.is_waiting(lent)}
+        for _ in range(free if self._are_slow else 0):
+            if (delivery := self._lanes.lend()) is None or not await self._lend(delivery):
+                break
+
+    async def _lend(self, delivery: Delivery) -> bool:
+        record = delivery.record
+        owner = self._held.owner
+        holder = self._held.new_holder()
+        loan = Loan(
+            owner,
+            holder,
+            record.topic,
+            *delivery.at,
+            key_bytes(record.key),
+            record.value,
+            dict(record.headers),
+        )
+        self._lent[holder] = delivery
+        with self._awaited.leasing(delivery.assignment, record.key):
+            is_leased = await self._leases.claim(record.partition, holder, [record.key], owner)
+            if is_leased and await self._loans.lend(loan):
+                return True
+            delivery.is_lent = False
+            await self._leases.release(record.partition, holder, [record.key])
+        return False
+
+    async def _borrow(self, loan: Loan, may_borrow: Callable[[], bool]) -> None:
+        record = Record(loan.topic, loan.partition, loan.offset, key_text(loan.key), loan.value, loan.headers)
+        delivery = Delivery(record, Assignment(record.at, Offsets(0), is_ending=True), is_leased=True)
+        has_expired = await self._leases.renew(record.partition, loan.holder, [record.key])
+        if not has_expired and may_borrow() and (lane := self._lanes.borrow(delivery)):
+            logger.info("borrowing the task at partition %s, offset %s from %s", *delivery.at, loan.lender)
+            self._borrowed[delivery] = loan
+            self._tasks.begin(lane)
+            self._held.adopt(lane, loan.holder)
+        else:
+            self._receipts.append((loan.lender, Receipt(loan.holder, is_done=False)))
+            await self._leases.release(record.partition, loan.holder, [record.key])
+
+    def _take_back(self, receipt: Receipt) -> None:
+        """Commit a lent task or retry it later, unless it has started here or its partition has moved."""
+        delivery = self._lent.pop(receipt.holder, None)
+        if delivery is None or not self._lanes.is_waiting(delivery):
+            return
+        if receipt.is_done:
+            self._lanes.take_back(delivery, None)
+            self._tasks.commit(delivery)
+        else:
+            delivery.retries += 1
+            delay = pause_after(
+                delivery.retries, (self._limits.retry_seconds, self._limits.retry_limit_seconds)
+            )
+            self._lanes.take_back(delivery, asyncio.get_running_loop().time() + delay)
 
     def _time_tasks(self, now: float) -> None:
         """Judge by the tasks that have ended last, or by a running one that has become slow."""
@@ -139,10 +153,3 @@ class Sharing:
         elif ended:
             self._are_slow = False
         self._running = {delivery: self._running.get(delivery, now) for delivery in running}
-
-    def _load(self, *, is_settled: bool) -> Load:
-        if not self._lanes.is_full:
-            return Load.FREE if is_settled and not self._lanes.has_ready else Load.CHANGING
-        if not self._are_slow:
-            return Load.CHANGING
-        return Load.BACKLOG if self._lanes.has_ready else Load.FULL

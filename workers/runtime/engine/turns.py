@@ -140,5 +140,8 @@ class Turns(Generic[T]):
             self._running[group] -= 1
             if not self._running[group]:
                 del self._running[group]
+        self.move_back(share)
+
+    def move_back(self, share: Share) -> None:
         for line in self._lines.values():
             line.move_back(share)

@@ -1,0 +1,115 @@
+"""Carries lent tasks and their receipts between the workers of a role. A lost message only costs time."""
+
+from collections.abc import Sequence
+from typing import Protocol
+
+import msgspec
+from redis.asyncio import Redis
+from typing_extensions import override
+
+from codeconvoy.schemas import decoding
+from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
+
+VALID_SECONDS = 6
+"""How long a worker's report counts. An idle one renews it after `PoolLimits.idle_poll_seconds`."""
+
+
+class Loan(msgspec.Struct, frozen=True, tag=True):
+    """A task's record, whose key its lender has leased to `holder`."""
+
+    lender: str
+    holder: str
+    topic: str
+    partition: int
+    offset: int
+    key: bytes
+    value: bytes
+    headers: dict[str, bytes]
+
+
+class Receipt(msgspec.Struct, frozen=True, tag=True):
+    """The end of a loan."""
+
+    holder: str
+    is_done: bool
+    """The task's outputs are on the log."""
+
+
+class Loans(Protocol):
+    """The free slots and the messages of a role's workers. Every call may raise Unavailable."""
+
+    async def exchange(self, worker: str, free: int) -> tuple[int, Sequence[Loan | Receipt]]:
+        """Report a worker's free slots. Return those of all others, and take its messages."""
+        ...
+
+    async def lend(self, loan: Loan) -> bool:
+        """Send a task to a worker with a free slot. Return False if there is none."""
+        ...
+
+    async def send_receipt(self, lender: str, receipt: Receipt) -> None: ...
+
+
+# A hash holds a JSON object for each worker: its free slots, its messages, and the server's time.
+_READ = """
+local now, all, workers = tonumber(redis.call('TIME')[1]), redis.call('HGETALL', KEYS[1]), {}
+for i = 1, #all, 2 do
+  local worker = cjson.decode(all[i + 1])
+  if now - worker.time > tonumber(ARGV[1]) then
+    redis.call('HDEL', KEYS[1], all[i])
+  else
+    workers[all[i]] = worker
+  end
+end
+local function send(name, message)
+  table.insert(workers[name].messages, message)
+  redis.call('HSET', KEYS[1], name, cjson.encode(workers[name]))
+end
+"""
+_EXCHANGE = """
+local messages, others = {}, 0
+for name, worker in pairs(workers) do
+  if name == ARGV[2] then messages = worker.messages else others = others + worker.free end
+end
+local free = math.max(0, ARGV[3] - #messages)
+redis.call('HSET', KEYS[1], ARGV[2], cjson.encode({time = now, free = free, messages = {}}))
+redis.call('EXPIRE', KEYS[1], ARGV[1])
+return {others, messages}
+"""
+_LEND = """
+for name, worker in pairs(workers) do
+  if name ~= ARGV[2] and worker.free > 0 then
+    worker.free = worker.free - 1
+    send(name, ARGV[3])
+    return 1
+  end
+end
+return 0
+"""
+_SEND = "if workers[ARGV[2]] then send(ARGV[2], ARGV[3]) end"
+
+
+class RedisLoans(Loans):
+    """Loans in Redis."""
+
+    def __init__(self, redis: Redis, prefix: str, group: str) -> None:
+        self._keys = [f"{prefix}:loans:{group}"]
+        self._exchange = redis.register_script(_READ + _EXCHANGE)
+        self._lend = redis.register_script(_READ + _LEND)
+        self._send = redis.register_script(_READ + _SEND)
+
+    @override
+    async def exchange(self, worker: str, free: int) -> tuple[int, Sequence[Loan | Receipt]]:
+        with unavailable_on_error():
+            others, messages = await self._exchange(keys=self._keys, args=[VALID_SECONDS, worker, free])
+        return others, decoding.from_json(b"[%s]" % b",".join(messages), type=list[Loan | Receipt])
+
+    @override
+    async def lend(self, loan: Loan) -> bool:
+        message = msgspec.json.encode(loan)
+        with unavailable_on_error():
+            return bool(await self._lend(keys=self._keys, args=[VALID_SECONDS, loan.lender, message]))
+
+    @override
+    async def send_receipt(self, lender: str, receipt: Receipt) -> None:
+        with unavailable_on_error():
+            await self._send(keys=self._keys, args=[VALID_SECONDS, lender, msgspec.json.encode(receipt)])

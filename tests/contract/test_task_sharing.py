@@ -1,5 +1,6 @@
 """A free pool engine gets the tasks that wait for a full one, in memory and under both group protocols."""
 
+import asyncio
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -7,11 +8,19 @@ from functools import partial
 import pytest
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
+from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.engine.leases import RedisLeases
 from codeconvoy.workers.runtime.engine.loans import Loan, Receipt, RedisLoans
+from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from tests.contract.bus_world import BusWorld, run
 from tests.contract.pool_engines import LIMITS, place_in, until, until_true
 from tests.support.fakes.bus import MemoryBus
+from tests.support.fakes.engine_stores import MemoryAttempts
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.job_world import EDITS_ONLY
+from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 ONE_SLOT = replace(
     LIMITS, slots=1, renew_seconds=0.02, grace_seconds=0.0, lease_seconds=1_000, slow_seconds=0.2
@@ -101,3 +110,40 @@ def test_redis_lends_each_free_slot_once_and_forgets_silent_workers(redis_url, p
             assert await loans.exchange("a", 0) == (0, [Receipt("a/1", is_done=True)])
 
     run(go())
+
+
+def test_a_job_on_one_partition_uses_two_workers_and_runs_each_agent_once(redis_url, prefix, tmp_path):
+    slots = 4
+    paths = [f"file{number}" for number in range(2 * slots)]
+    repo = repository(tmp_path / "repo", dict.fromkeys(paths, b"one\n"))
+    tasks = tuple(TaskSpec(role="author", path=path) for path in paths)
+    job = JobSpec(repository=str(repo), workspace="w", goal="Count", tasks=tasks, pipeline=EDITS_ONLY)
+    all_running = asyncio.Barrier(len(paths))
+    edited = []
+
+    async def edit(context):
+        edited.append(context.task.path)
+        await all_running.wait()
+        return replacing(b"one", b"1")(context)
+
+    async def go():
+        async with open_redis(redis_url) as redis:
+
+            class SharingFleet(MemoryFleet):
+                def _pool(self, role):
+                    return PoolEngine(
+                        self._handler(role),
+                        self._context(f"worker.{role}"),
+                        self.topics.tasks(role),
+                        MemoryAttempts(),
+                        RedisLeases(redis, prefix, role),
+                        replace(ONE_SLOT, slots=slots),
+                        loans=RedisLoans(redis, prefix, role),
+                    )
+
+            fleet = SharingFleet({"author": edit}, tmp_path / "cache", Topics(partitions=1))
+            async with fleet.running(services=["author"]):
+                assert (await fleet.do("job", job)).status is JobStatus.SUCCEEDED
+
+    run(go())
+    assert sorted(edited) == paths

@@ -60,6 +60,7 @@ class Queue:
 def test_a_task_has_its_whole_time_after_any_wait_and_is_late_without_reports(wait, is_import):
     async def run():
         queue = Queue(is_import)
+        await queue.run_for(90)  # so that reports come just before the deadlines
         await queue.run_for(wait, queue.record)
         await queue.run_for(ROUND)
         assert not queue.is_late

@@ -2,10 +2,13 @@
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from codeconvoy.orchestrator.fleet.wording import counted, duration, plain
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
@@ -34,6 +37,14 @@ def queue_places(gate: GateState | None) -> dict[str, str]:
         + (", being checked" if entry.task_id in checked else "")
         for place, entry in enumerate(gate.queue, 1)
     }
+
+
+def with_usual_time(gate: GateState, job: JobState) -> GateState:
+    """Return a gate that has the preflight's estimate as its usual time, until it has measured a run."""
+    preflight = preflight_of(job)
+    if gate.usual_seconds or preflight is None or not preflight.passed:
+        return gate
+    return replace(gate, usual_seconds=preflight.scratch_seconds)
 
 
 def describe_check(commands: Sequence[str], since: int, now: int, usual_seconds: float = 0.0) -> str:

@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.views.campaign import CampaignView, campaign_of
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
-from codeconvoy.orchestrator.views.gate import read_workspace
+from codeconvoy.orchestrator.views.gate import read_workspace, with_usual_time
 from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import TaskHistory, Timeline
@@ -263,7 +263,7 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
     workspace = await read_workspace(fleet.workspaces(), job)
     observed = Observations(
         activities=await RedisActivities(fleet.redis, fleet.redis_prefix).read(of_agents),
-        gate=workspace.gate if workspace is not None and job.has_gate else None,
+        gate=with_usual_time(workspace.gate, job) if workspace is not None and job.has_gate else None,
         branch=workspace.base.branch if workspace is not None else "",
         now=fleet.now(),
         coding_roles={name for name, role in fleet.roles.items() if not role.needs_path},

@@ -49,7 +49,8 @@ class LiveView(FullScreenView):
     # What is shown
 
     def show(self, job: JobView) -> None:
-        version = job.job.facts, job.observed, job.timeline and job.timeline.job.facts
+        # The phrases for checks count seconds, while nothing else changes.
+        version = job.job.facts, job.observed, job.observed.checks, job.timeline and job.timeline.job.facts
         if version != self._version:
             self._version, self.goals = version, goals_of(job)
         self._job = job

@@ -2,11 +2,13 @@
 
 import pytest
 
+from codeconvoy.orchestrator.views.gate import with_usual_time
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Observations, WaitCause, normal_wait
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.workspace.state import GateState, QueueEntry, RunningCheck
 from codeconvoy.workers.coding.turns.activities import Activity
@@ -82,3 +84,12 @@ def test_a_check_within_its_usual_time_is_a_normal_wait(usual, elapsed, absent, 
     gate = GateState(running=(RunningCheck(run_id="r", head=0, tasks=(), since=0),), usual_seconds=usual)
     observed = Observations(gate=gate, now=1000 * elapsed, absent_roles=absent)
     assert normal_wait(JobState(job_id="j"), observed, 61) == line
+
+
+@pytest.mark.parametrize(("measured", "has_passed", "usual"), [(0, True, 72), (50, True, 50), (0, False, 0)])
+def test_the_first_run_of_a_gate_has_its_usual_time_from_the_preflight(
+    monkeypatch, measured, has_passed, usual
+):
+    preflight = Checked(passed=has_passed, executed=True, exit_code=0, scratch_seconds=72)
+    monkeypatch.setattr("codeconvoy.orchestrator.views.gate.preflight_of", lambda job: preflight)
+    assert with_usual_time(GateState(usual_seconds=measured), JobState(job_id="j")).usual_seconds == usual

@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from rich.cells import cell_len
+from rich.console import Console
 
+from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
@@ -90,6 +92,10 @@ def test_a_goal_shows_which_check_runs_and_for_how_long():
         "being checked for 3 s: lint",
         "being checked for 1 min 30 s: api, web",
     ]
+    live = LiveView(Console(), None)
+    for view in views:
+        live.show(view)
+    assert live.goals[0].reason == "being checked for 4 s: lint"
     assert not list(everyday_events(*views)), "a pipe gets no line for each second"
     proposed = JobView(world.state, Observations(gate=GateState(running=(run,))))
     assert not list(everyday_events(views[0], proposed)), "nor for the moment between a check and the queue"

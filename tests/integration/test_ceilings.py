@@ -43,6 +43,7 @@ NOON = 20_000 * DAY_MS + DAY_MS // 2
 
 class Model:
     name = "model"
+    stop = Stop.FINISHED
 
     def __init__(self):
         self.bill = Counter()
@@ -53,7 +54,7 @@ class Model:
         self.bill[request.origin.owner] += 1
         if happens := self.during.get(self.bill.total()):
             await happens()
-        return Reply("done", msgspec.structs.replace(USAGE, tokens_out=100), Stop.FINISHED)
+        return Reply("done", msgspec.structs.replace(USAGE, tokens_out=100), self.stop)
 
 
 def origin(owner, task="task"):
@@ -236,5 +237,20 @@ def test_the_orchestrator_pauses_jobs_whose_tasks_no_worker_has_tried(play):
         (fact,) = [fact for job_id in jobs async for _, fact in log.of_key(log.topics.jobs, job_id, JobFact)]
         assert fact.job_id == "waits"
         assert "for owner 'a'" in fact.payload.reason
+
+    play(scenario)
+
+
+@pytest.mark.parametrize(("spent", "error"), [(150, CeilingReached), (50, OverBudget)])
+def test_a_reply_that_the_rest_has_cut_off_waits_only_if_a_new_day_has_much_more_room(play, spent, error):
+    async def scenario(company):
+        process = Process(company, owner_day_usd=200)
+        await process.budgets.book(
+            await process.budgets.with_ceilings(origin("a")), Amounts(nano_usd=spent * NANO)
+        )
+        company.model.stop = Stop.TRUNCATED
+        with pytest.raises(error, match="daily ceiling"):
+            await process.provider.call(replace(request(), max_output_tokens=16_000, origin=origin("a")))
+        assert company.model.bill == {"a": 1}
 
     play(scenario)

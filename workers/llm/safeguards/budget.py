@@ -222,11 +222,10 @@ class Budgets:
         for scope in scopes:
             try:
                 state = await self._hold_in(scope, held, need, may_pause)
-            except BaseException:
-                # If the request was cancelled or its answer is lost, Redis may have stored this hold, too.
-                await self.end(
-                    replace(held, epochs={**held.epochs, scope.name: ""}), Amounts(), is_logged=False
-                )
+            except BaseException as error:
+                if isinstance(error, asyncio.CancelledError):  # Redis may have stored this hold all the same
+                    held = replace(held, epochs={**held.epochs, scope.name: ""})
+                await self.end(held, Amounts(), is_logged=False)
                 raise
             granted = state.held[held.call_id].worst
             tightest = held.tightest if granted == held.worst else scope

@@ -146,6 +146,7 @@ def _set_up(repo: Path, user: User, timeline: Timeline) -> None:
 
     user.run(repo, "init", "--agent", "script", "--no-preflight")
     found = read_defaults(repo / FILE_NAME)
+    assert isinstance(found.check, str), "--check can't record the named checks of several projects"
     recheck = found.recheck
     if recheck and "$@" not in recheck and "$*" not in recheck:
         recheck += ' "$@"'

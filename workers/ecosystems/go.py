@@ -27,6 +27,7 @@ _GO_OPTIONS = (
     *("GO111MODULE", "CGO_ENABLED", "CGO_CFLAGS", "CGO_LDFLAGS"),
 )
 _CACHE = ".cache/go-build"
+_NEVER_BUILT = re.compile(r"(?m)^//(?:go:| \+)build (?:tools?|ignore|mage)\b")
 _BUILD_STANDARD_LIBRARY = r"""
 options=$1; shift
 go list std | grep -Ev '(^|/)(internal|vendor)(/|$)' >public
@@ -63,7 +64,12 @@ def _detect(files: ProjectFiles) -> ProjectKind | None:
     if not files.has("go.mod"):
         return None
     prepare = "" if files.has("vendor/modules.txt") else "go mod download"
-    return ProjectKind("Go", prepare, "go test ./...", _report_go("./..."), language="Go")
+    has_sources = any(
+        path.endswith(".go") and not _NEVER_BUILT.search(files.text(path)) for path in files.paths
+    )
+    return ProjectKind(
+        "Go", prepare, "go test ./...", _report_go("./..."), language="Go", has_sources=has_sources
+    )
 
 
 def _report_go(packages: str) -> Reporting:

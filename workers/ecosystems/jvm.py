@@ -31,6 +31,7 @@ _NO_GRADLE_TEST = (
     'excludeTestsMatching("*"); failOnNoMatchingTests = false } } }\' >/tmp/no-tests.gradle'
 )
 """Writes an init script. `--test-dry-run` would need Gradle 8.3."""
+_COMMENT = "<!--.*?-->"
 _MAVEN_INPUTS = ("pom.xml", ".mvn/")
 _COPIED = ("mirrors", "profiles", "activeProfiles", "pluginGroups")
 
@@ -43,14 +44,20 @@ def _detect_maven(files: ProjectFiles) -> ProjectKind | None:
     # dependency:go-offline misses the provider that Surefire downloads only when it finds a class of tests.
     # Cleaning leaves only downloads, so that the result can be reused with other sources.
     prepare = f"{maven} -B -q test {_NO_TEST} && {maven} -B -q clean"
-    return ProjectKind("Maven", prepare, check, _report_maven(check), language="JVM", covered=_modules(files))
+    modules = _modules(files, skipped=_COMMENT)
+    usual = _modules(files, skipped=f"{_COMMENT}|<profiles>.*?</profiles>")
+    optional = ", ".join(module for module in modules if module not in usual)
+    caveat = optional and f"the check tests these modules only if their profile is active: {optional}"
+    return ProjectKind(
+        "Maven", prepare, check, _report_maven(check), language="JVM", covered=modules, caveat=caveat
+    )
 
 
-def _modules(files: ProjectFiles) -> list[str]:
-    """Return the folders of a POM's modules, and of theirs."""
+def _modules(files: ProjectFiles, *, skipped: str) -> list[str]:
+    """Return the folders of a POM's modules, and of theirs. `skipped` matches text that is not read."""
     folders = [""]
     for parent in folders:
-        pom = re.sub(r"(?s)<!--.*?-->", "", files.text(posixpath.join(parent, "pom.xml")))
+        pom = re.sub(f"(?s){skipped}", "", files.text(posixpath.join(parent, "pom.xml")))
         for name in re.findall(r"<(?:module|subproject)>\s*([^<]*[^<\s])", pom):
             folder = posixpath.normpath(posixpath.join(parent, name.removesuffix("/pom.xml")))
             if folder not in folders:

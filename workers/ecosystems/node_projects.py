@@ -101,7 +101,11 @@ def detect_node(files: ProjectFiles) -> ProjectKind | None:
         kind = replace(kind, caveat=f"the check tests only the members that `{script}` reaches")
     builds = [_rebuild(files, manager, path) for path in (*_dependencies_first(members), _PACKAGE)]
     if _needs_build(files, members):
-        builds = [*(step for step in builds if _NODE_GYP in step), build]
+        builds = [step for step in builds if _NODE_GYP in step]
+        # Yarn 2 and later run no `pretest`.
+        pretest = _script(files, _PACKAGE, "pretest") if script and manager != "yarn" else ""
+        if (pretest or script).partition(" && ")[0] not in (build, build.replace(" run ", " ")):
+            builds.append(build)
     return kind.after(" && ".join(filter(None, builds)))
 
 
@@ -156,6 +160,7 @@ def _keep_going(files: ProjectFiles, manager: str, check: str, steps: list[str])
     `steps` are those of the top's test script, if `check` runs one.
     """
     *earlier, last = steps or [check]
+    last = re.sub(r"^(?:npx|pnpm|yarn)(?: exec)? (?=(?:turbo|lerna|nx) )", "", last)
     if not _RECURSION.search(last):
         return []
     pnpm = re.fullmatch(r"pnpm ([^;|]*) test((?: -[^;| ]+)*)", last)

@@ -56,6 +56,8 @@ class ProjectKind:
     """Two kinds of one language in one folder would run the same tests."""
     covered: Collection[str] = ()
     """The folders below whose manifests of this language belong to this project."""
+    has_sources: bool = True
+    """False if the manifest only pins tools, or keeps its folder out of the project above."""
     build: str = ""
     """A command that can check a project without tests."""
     script: str = ""

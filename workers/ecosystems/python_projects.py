@@ -348,7 +348,22 @@ def _uses_pytest(files: ProjectFiles) -> bool:
     )
     if any("pytest" in files.text(path) for path in settings):
         return bool(_tests(files))
-    return not files.has("manage.py") and any("_" in PurePosixPath(path).stem for path in _tests(files))
+    return not _django_tests(files) and any("_" in PurePosixPath(path).stem for path in _tests(files))
+
+
+def _django_tests(files: ProjectFiles) -> str:
+    """Return the interpreter's arguments that run all tests with Django; empty if there are none such."""
+    if files.has("manage.py"):
+        return "manage.py test"
+    tests = _tests(files)
+    for folder in files.folders_with("manage.py"):
+        if (
+            tests
+            and all(is_below(test, [folder]) for test in tests)
+            and "django" in files.text(f"{folder}/manage.py")
+        ):
+            return shlex.join([f"{folder}/manage.py", "test", folder])
+    return ""
 
 
 def _lacks_pytest(files: ProjectFiles, lock: str) -> bool:
@@ -363,8 +378,8 @@ def _check(files: ProjectFiles, python: str) -> str:
             folder for folder in _separate_projects(files) if any(is_below(test, [folder]) for test in tests)
         )
         return f"{python} -m pytest" + "".join(f" --ignore={shlex.quote(folder)}" for folder in apart)
-    if files.has("manage.py"):
-        return f"{python} manage.py test"
+    if arguments := _django_tests(files):
+        return f"{python} {arguments}"
     return f"{python} -m unittest {shlex.join(tests)}" if (tests := _tests(files)) else ""
 
 

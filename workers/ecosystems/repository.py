@@ -112,7 +112,7 @@ def detect_layout(files: ProjectFiles) -> Layout:
 
 def _why_left_out(project: Project, chosen: Sequence[Project]) -> str:
     kind = project.kind
-    if not kind.check and (chosen or project.folder):
+    if not (kind.check and kind.has_sources) and (chosen or project.folder):
         return "no tests were found"
     for other in (other for other in chosen if other.folder == project.folder):
         is_generic = kind.rank in (Rank.BUILD_SYSTEM, Rank.WRAPPER)

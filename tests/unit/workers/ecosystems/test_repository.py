@@ -17,6 +17,10 @@ def package(test, **scripts):
     return json.dumps({"workspaces": ["p/*"], "scripts": {"test": test, **scripts}})
 
 
+def go(*folders):
+    return {f"{folder}/{name}": "" for folder in folders for name in ("go.mod", "a.go")}
+
+
 def layout(files, programs=()):
     return detect_layout(ProjectFiles(files, lambda path: files[path].encode(), programs.__contains__))
 
@@ -26,7 +30,7 @@ def commands(files, programs=(), **options):
 
 
 def test_a_second_module_becomes_a_named_check():
-    joined = commands({"go.mod": "", "my web/go.mod": ""}, with_reports=False)
+    joined = commands({"go.mod": "", **go("my web")}, with_reports=False)
     assert joined.check == {"go": "go test ./...", "my-web": "cd 'my web' && go test ./..."}
     assert joined.prepare == "go mod download && (cd 'my web' && go mod download)"
     assert matches(default_inputs(joined.prepare), "my web/go.sum")
@@ -35,7 +39,7 @@ def test_a_second_module_becomes_a_named_check():
 @pytest.mark.parametrize(
     "files",
     [
-        {"go.work": "use (\n\t./in // a\n\t// ./out\n)", "in/go.mod": "", "out/go.mod": ""},
+        {"go.work": "use (\n\t./in // a\n\t// ./out\n)", **go("in", "out")},
         {"Cargo.toml": "workspace.exclude = ['out']", "in/Cargo.toml": "", "out/Cargo.toml": ""},
         {"Cargo.toml": "workspace.default-members = ['i*']", "in/Cargo.toml": "", "out/Cargo.toml": ""},
         {"pom.xml": "<module>in</module><!-- <module>out</module> -->", "in/pom.xml": "", "out/pom.xml": ""},
@@ -69,7 +73,7 @@ def test_a_script_that_only_calls_the_projects_below_does_not_run_them_again():
 
 
 def test_the_names_and_the_number_of_checks_are_valid():
-    found = layout({f"{number}/{'x' * 50}ü/go.mod": "" for number in range(MAX_COMMANDS + 1)})
+    found = layout(go(*(f"{number}/{'x' * 50}ü" for number in range(MAX_COMMANDS + 1))))
     check = join_commands(found.projects).check
     validate_named_checks(check)
     assert len(check) == MAX_COMMANDS
@@ -164,3 +168,37 @@ def test_a_member_outside_the_test_paths_of_a_uv_workspace_gets_a_check():
 def test_yarn_would_stop_at_a_failing_member_so_each_gets_a_check():
     top = {"package.json": package("yarn workspaces foreach -A run test"), "yarn.lock": ""}
     assert commands(top | MEMBERS).check.keys() == {"p-a", "p-b"}
+
+
+@pytest.mark.parametrize("sources", [{}, {"tools/tools.go": "//go:build tools\n\npackage tools"}])
+def test_a_go_module_without_packages_gets_no_check_since_go_test_would_fail(sources):
+    found = layout({"go.mod": "", "tools/go.mod": "", **sources})
+    assert found.left_out == {"no tests were found": ["Go in tools/"]}
+
+
+def test_a_maven_module_that_only_a_profile_lists_is_named():
+    pom = "<module>core</module><profiles><module>core</module><module>extra</module></profiles>"
+    [project] = layout({"pom.xml": pom, "core/pom.xml": "", "extra/pom.xml": ""}).projects
+    assert project.kind.caveat.endswith(": extra")
+
+
+def test_django_may_be_in_a_folder_below_its_requirements():
+    files = {"requirements.txt": "django", "site/manage.py": "import django", "site/shop/test_cart.py": ""}
+    assert commands(files).check == ".venv/bin/python site/manage.py test site"
+
+
+@pytest.mark.parametrize("script", ["pnpm turbo run test", "pnpm exec turbo test", "npx turbo test"])
+def test_turbo_keeps_going_whichever_program_starts_it(script):
+    check = commands({"package.json": package(script), "pnpm-lock.yaml": "", **MEMBERS}).check
+    assert check.startswith("pnpm run test --continue ")
+
+
+@pytest.mark.parametrize("pretest", ["", "pnpm run build"])
+def test_a_workspace_is_built_once(pretest):
+    files = {
+        "package.json": package("pnpm -r test", pretest=pretest, build="tsc -b"),
+        "pnpm-lock.yaml": "",
+        "p/a/package.json": json.dumps({"name": "a", "main": "dist/a.js", "scripts": {"build": "tsc"}}),
+        "p/b/package.json": json.dumps({"dependencies": {"a": "*"}, "scripts": {"test": "vitest run"}}),
+    }
+    assert commands(files).check.count("pnpm run build") == 1

@@ -165,3 +165,10 @@ def test_init_refuses_a_check_that_lacks_a_declared_package_although_other_tests
     done = convoy("init", "--prepare", "", "--check", "python3 -m unittest")
     assert "the tests lack 'shoplib'" in done.stderr
     assert not (web / "convoy.toml").exists()
+
+
+@pytest.mark.node
+def test_the_users_own_red_check_is_not_tried_for_each_project(convoy, web):
+    commit(web, {"api/package.json": PACKAGE})
+    done = convoy("init", "--check", "seq 40000; false")
+    assert done.stderr.count("$ seq 40000") == 1

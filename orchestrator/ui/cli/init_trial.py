@@ -58,7 +58,7 @@ class SetupTrial:
         warnings: list[str] = []
         if len(projects) == 1:
             attempt = self._try_alone(projects[0])
-        elif projects and _may_lack_something(attempt.result):
+        elif projects and self._is_in_doubt(attempt.result):
             working, warnings = self._sort_out(projects)
             if any(project.kind.check for project in working):
                 attempt = self._try(working)
@@ -76,6 +76,16 @@ class SetupTrial:
         for warning in warnings:
             _print(warning)
         return chosen
+
+    def _is_in_doubt(self, result: Checked) -> bool:
+        """Return whether trying each project alone may show that one is set up wrongly."""
+        if not result.executed:
+            return True
+        if self.defaults_for(join_commands([])).check:  # the user's own check may need them all
+            return False
+        # One's long output can hide the errors of another.
+        is_long = result.is_red and len(result.detail) > OUTPUT_CHARS // 2
+        return is_long or bool(_missing_packages(result))
 
     def _sort_out(self, projects: Sequence[Project]) -> tuple[list[Project], list[str]]:
         """Return the projects that work alone, and a warning for each other one."""
@@ -142,12 +152,6 @@ class SetupTrial:
             services=chosen.services,
         )
         return local_commands(self.settings, setup, abridged_log())
-
-
-def _may_lack_something(result: Checked) -> bool:
-    """Return whether some project may be set up wrongly. One's long output can hide the errors of another."""
-    is_long = result.is_red and len(result.detail) > OUTPUT_CHARS // 2
-    return not result.executed or is_long or bool(_missing_packages(result))
 
 
 def _missing_packages(result: Checked) -> set[str]:

@@ -124,7 +124,7 @@ def test_jobs_are_answered_though_the_updates_are_forbidden(kafka, fleet, denied
 
 
 def test_a_denied_read_is_told_apart_so_that_a_worker_can_ask_for_an_archived_job(kafka, fleet):
-    kafka.grant(printed(fleet, "git"))
+    kafka.grant(printed(fleet, "git", OPERATOR))
     fleet.ask(lambda parts: parts.prepare())
     fleet.environment["CONVOY_KAFKA_OPTIONS"] = options(kafka, "git")
 

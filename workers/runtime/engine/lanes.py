@@ -16,7 +16,7 @@ from codeconvoy.schemas.topics import JOB_HEADER, OWNER_HEADER, PRIORITY_HEADER
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
-from codeconvoy.workers.runtime.engine.turns import Share, Turns
+from codeconvoy.workers.runtime.engine.turns import SlotShare, Turns
 
 Key = tuple[int, str]
 """Partition and record key."""
@@ -82,9 +82,9 @@ class Delivery:
             return 0
 
     @property
-    def share(self) -> Share:
+    def share(self) -> SlotShare:
         headers = self.record.headers
-        return Share(headers.get(OWNER_HEADER, b""), headers.get(JOB_HEADER, b""), self.record.partition)
+        return SlotShare(headers.get(OWNER_HEADER, b""), headers.get(JOB_HEADER, b""), self.record.partition)
 
 
 @dataclass(slots=True, eq=False)

@@ -14,10 +14,10 @@ from typing import Generic, NamedTuple, TypeVar
 
 T = TypeVar("T", bound=Hashable)
 _Group = tuple[bytes | int, ...]
-"""The first fields of a `Share`: everybody, an owner, a job, or a job's part of a partition."""
+"""The first fields of a `SlotShare`: everybody, an owner, a job, or a job's part of a partition."""
 
 
-class Share(NamedTuple):
+class SlotShare(NamedTuple):
     """The groups that a task's slot counts for, from the largest to the smallest."""
 
     owner: bytes
@@ -40,7 +40,7 @@ class _Line(Generic[T]):
     def __bool__(self) -> bool:
         return bool(self._items)
 
-    def add(self, item: T, share: Share, *, is_first: bool) -> None:
+    def add(self, item: T, share: SlotShare, *, is_first: bool) -> None:
         if share not in self._items:
             self._items[share] = OrderedDict()
             for group in share.groups:
@@ -48,7 +48,7 @@ class _Line(Generic[T]):
         self._items[share][item] = None
         self._items[share].move_to_end(item, last=not is_first)
 
-    def remove(self, item: T, share: Share) -> None:
+    def remove(self, item: T, share: SlotShare) -> None:
         del self._items[share][item]
         if self._items[share]:
             return
@@ -60,7 +60,7 @@ class _Line(Generic[T]):
                 return
             del self._members[parent]
 
-    def move_back(self, share: Share) -> None:
+    def move_back(self, share: SlotShare) -> None:
         for group in share.groups:
             if group in self._members.get(group[:-1], ()):
                 self._members[group[:-1]].move_to_end(group)
@@ -90,7 +90,7 @@ class Turns(Generic[T]):
 
     def __init__(self) -> None:
         self._lines: dict[int, _Line[T]] = {}
-        self._places: dict[T, tuple[int, Share]] = {}
+        self._places: dict[T, tuple[int, SlotShare]] = {}
         self._running = Counter[_Group]()
         self._put_off: set[_Group] = set()
         """The owners that have had a task put off since a task last ended."""
@@ -98,7 +98,7 @@ class Turns(Generic[T]):
     def __bool__(self) -> bool:
         return bool(self._places)
 
-    def add(self, item: T, priority: int, share: Share, *, is_first: bool = False) -> None:
+    def add(self, item: T, priority: int, share: SlotShare, *, is_first: bool = False) -> None:
         """Put an item in line: after the others of its share, or before them."""
         self._places[item] = priority, share
         self._lines.setdefault(priority, _Line()).add(item, share, is_first=is_first)
@@ -127,10 +127,10 @@ class Turns(Generic[T]):
                     return item
         return None
 
-    def take_slot(self, share: Share) -> None:
+    def take_slot(self, share: SlotShare) -> None:
         self._running.update(share.groups)
 
-    def free_slot(self, share: Share, *, is_put_off: bool) -> None:
+    def free_slot(self, share: SlotShare, *, is_put_off: bool) -> None:
         """Count a task's end. Its groups now wait behind those that have arrived meanwhile."""
         if is_put_off:
             self._put_off.add((share.owner,))
@@ -142,6 +142,6 @@ class Turns(Generic[T]):
                 del self._running[group]
         self.move_back(share)
 
-    def move_back(self, share: Share) -> None:
+    def move_back(self, share: SlotShare) -> None:
         for line in self._lines.values():
             line.move_back(share)

@@ -206,3 +206,15 @@ def test_checks_share_a_layer_if_the_kernel_can_mount_it(tmp_path, monkeypatch, 
         assert output.split() == [kind, text, "prepared", "M", "b"]
     kept, cache = int(kind == "overlayfs"), project.world.cache
     until(lambda: len(list(cache.glob("checkouts/*/checkout"))) == kept, f"{kept} layers are left")
+
+
+def test_an_extension_module_that_is_compiled_again_is_no_edit(tmp_path):
+    project = Project(tmp_path, FILES)
+    result = project.prepare("echo 1 > rates.so")
+
+    async def work():
+        async with agent_in(project.checkouts, result=result) as agent:
+            await agent.run("rm rates.so; echo 2 | tee rates.so fixture.so")
+            assert await agent.edited() == {"fixture.so"}
+
+    asyncio.run(work())

@@ -55,6 +55,8 @@ class KnownVersions:
             self._generated[path] = _Stamp(files[path].st_ino, files[path].st_mtime_ns)
 
     def is_generated(self, path: str, status: os.stat_result) -> bool:
+        if path.endswith((".so", ".node")):  # the check compiles an extension module again
+            return path in self._generated
         return self._generated.get(path) == (status.st_ino, status.st_mtime_ns)
 
     def note_prepared(self, ignored: Iterable[str]) -> None:

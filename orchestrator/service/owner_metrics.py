@@ -12,6 +12,8 @@ from codeconvoy.schemas.job_facts import JobStatus
 
 MAX_OWNERS = 200
 """Owners with series of their own in one process. Submitters choose the names, so there must be a limit."""
+IDLE_MS = 24 * 3_600_000
+"""After this time without a running job, an owner may lose its series to a new one."""
 NO_OWNER = "(none)"
 OTHER_OWNERS = "(other)"
 
@@ -20,6 +22,7 @@ OTHER_OWNERS = "(other)"
 class _Totals:
     jobs: Counter[JobStatus] = field(default_factory=Counter)
     usd: float = 0.0
+    active_at: int = 0
     is_new: bool = True
     """No scrape has included the owner yet."""
 
@@ -34,17 +37,21 @@ class OwnerMetrics:
     def count(self, before: JobState, after: JobState) -> None:
         if after.spec is None:
             return
-        totals = self._totals_of(after.spec.owner)
+        totals = self._totals_of(after.spec.owner, after.updated_at)
+        totals.active_at = max(totals.active_at, after.updated_at)
         totals.usd += max(0.0, after.ledger.spent.usd - before.ledger.spent.usd)
         if after.ended and not before.ended:
             totals.jobs[after.status] += 1
 
-    def _totals_of(self, owner: str) -> _Totals:
+    def _totals_of(self, owner: str, now: int) -> _Totals:
         if not owner:
             return self._unnamed[NO_OWNER]
-        if owner not in self._named and len(self._named) < MAX_OWNERS:
-            self._named[owner] = _Totals()
-        return self._named.get(owner, self._unnamed[OTHER_OWNERS])
+        if owner not in self._named and len(self._named) >= MAX_OWNERS:
+            idlest = min(self._named, key=lambda name: self._named[name].active_at)
+            if now - self._named[idlest].active_at < IDLE_MS:
+                return self._unnamed[OTHER_OWNERS]
+            del self._named[idlest]
+        return self._named.setdefault(owner, _Totals())
 
     def collect(self) -> Iterator[Metric]:
         """Yield the counters. An owner's first scrape has zeros, since `increase` ignores a first value."""

@@ -301,7 +301,7 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     Those are the user's jobs for the branch of the working directory, or else their latest.
 
     Raises:
-        BadInput: there is no job yet.
+        BadInput: the user has no job yet, or all jobs for the branch are somebody else's.
     """
     if not (jobs := await projection.recent(ended=2)):
         raise BadInput("job", "there is no job yet", _SEE_JOBS)
@@ -313,8 +313,14 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
 
     jobs = await jobs_in_view(projection, Path.cwd())
     on_branch = await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd())
-    if own := own_jobs(on_branch, owner) or own_jobs(jobs, owner)[:1]:
+    if own := own_jobs(on_branch, owner):
         return own
+    if on_branch:  # the user may have run it with `--owner` or another login, and does not mean an older job
+        latest = on_branch[0]
+        reason = f"the latest job for this branch belongs to {latest.owner!r}, not to {owner!r}"
+        raise BadInput("job", reason, f"Give its id, {latest.job_id[:SHORT_ID]}, or set CONVOY_OWNER")
+    if own := own_jobs(jobs, owner):
+        return own[:1]
     for job_id, summary in (await projection.summaries()).items():
         if summary.owner in (owner, "") and (older := await projection.load([job_id])):
             return older

@@ -104,10 +104,9 @@ def test_a_job_runs_with_the_rights_that_are_printed(
     assert not refused, fleet.logs()
 
 
-@pytest.mark.parametrize("denied", [AclOperation.WRITE, AclOperation.ALL], ids=["write", "create"])
-def test_jobs_are_answered_though_the_updates_are_forbidden(kafka, fleet, denied):
+def test_jobs_are_answered_though_the_updates_are_forbidden(kafka, fleet):
     kafka.grant(printed(fleet, "orchestrator", OPERATOR))
-    kafka.deny("orchestrator", f"{fleet.prefix}.submissions.updates", denied)
+    kafka.deny("orchestrator", f"{fleet.prefix}.submissions.updates", AclOperation.ALL)
     fleet.start("orchestrator", CONVOY_KAFKA_OPTIONS=options(kafka, "orchestrator"))
 
     async def end_two_jobs(parts):

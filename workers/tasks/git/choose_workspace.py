@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from itertools import count
+from typing import NamedTuple
 
 import msgspec
 
@@ -36,6 +37,17 @@ _TRIES = 20
 """Workspaces that jobs with other settings may open first."""
 
 
+class _Candidates(NamedTuple):
+    """The workspaces of a ref, as one job sees them."""
+
+    own: list[WorkspaceView]
+    """Those that the job may continue, the oldest first."""
+    next_name: str
+    owner: str | None
+    why_foreign: str
+    """Whose the last one is, if none is the job's own."""
+
+
 async def choose_workspace(
     access: WorkspaceAccess,
     task: Task,
@@ -57,16 +69,14 @@ async def choose_workspace(
     if work.is_again and (stayed := await _stay(access, task, work, source, asked)) is not None:
         return stayed
     for _ in range(_TRIES):
-        known, name, owner = await _workspaces_of_owner(access, task, work, source, asked)
+        known, name, owner, why_foreign = await _find_candidates(access, task, work, source, asked)
         last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
         if work.is_again and not _inherits(last, known, task.workspace):  # its work would be left behind
             return Entered(await access.view(task.workspace), "")
         if last is not None and owner and owner_of(last, known) is None:
             await access.record(access.writer.ownerless(last.name, "", WorkspaceAdopted(owner=owner)))
             continue  # another owner may have been first
-        reason = f"no earlier job has work pending on {work.branch or ref}"
-        if owner and name.startswith(workspace_of_owner(workspace_for(asked.repository, asked.ref), owner)):
-            reason = f"{owner} has no work pending on {work.branch or ref}"
+        reason = why_foreign or f"no earlier job has work pending on {work.branch or ref}"
         is_stranger = not (owner or work.is_again or work.earlier_workspace)
         if last is not None and is_stranger and (red := await why_red(access, last.name, work)):
             reason = red
@@ -176,10 +186,10 @@ async def _continue(
         return conflict.reason
 
 
-async def _workspaces_of_owner(
+async def _find_candidates(
     access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, asked: Base
-) -> tuple[list[WorkspaceView], str, str | None]:
-    """Return the workspaces that a job may continue, the oldest first, the next one's name, and their owner.
+) -> _Candidates:
+    """Find the workspaces that a job may continue, and the name of the next one.
 
     The first workspace of a ref is named after the ref as its job spelled it, such as `HEAD`.
     """
@@ -216,7 +226,13 @@ async def _workspaces_of_owner(
         if (own_name := await first_unused(own_stem)) != own_stem or is_taken:
             following = own_name
     own = owned_by(owner or "", known, may_adopt=work.may_adopt)
-    return (own if owner else with_successors(origin, own) or own), following, owner
+    if not owner:
+        own = with_successors(origin, own) or own
+    why_foreign = ""
+    if known and not own:
+        other = owner_of(known[-1], known) or "jobs without an owner"
+        why_foreign = f"{known[-1].base.branch} belongs to {other}"
+    return _Candidates(own, following, owner, why_foreign)
 
 
 def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:

@@ -157,3 +157,14 @@ def test_an_owners_counters_start_at_zero_and_their_number_is_limited(monkeypatc
     owners = ("ann", "bob", "(other)", "(none)")
     assert [of("owner_jobs_total", owner=owner, status="failed") for owner in owners] == [1, None, 2, 1]
     assert [of("owner_cost_usd_total", owner=owner) for owner in owners] == [0.5, None, 1, 0.5]
+
+
+def test_a_new_owner_replaces_the_one_that_has_been_idle_for_a_day(monkeypatch):
+    monkeypatch.setattr(owner_metrics, "MAX_OWNERS", 2)
+    of = Watched(edits())
+    day = owner_metrics.IDLE_MS
+    for owner, now in (("ann", 0), ("bob", 0), ("ann", day), ("cy", day), ("di", day)):
+        job = JobState(job_id=JOB, spec=spec(owner=owner), updated_at=now)
+        asyncio.run(of.metrics.stored({PARTITION: {JOB: (JobState(job_id=JOB), job)}}))
+    named = [name for name in ("ann", "bob", "cy", "di") if of("owner_cost_usd_total", owner=name) == 0]
+    assert named == ["ann", "cy"]

@@ -95,6 +95,13 @@ def test_only_the_owners_work_is_carried_and_a_follow_up_inherits_the_owner(repo
     assert pending(repo, jobs.run("b2", **BOB)[0]) == ["b1", "b2"]
 
 
+@pytest.mark.parametrize("second", [BOB, {}], ids=["login", "ownerless"])
+def test_a_job_says_whose_result_it_leaves_out(jobs, second):
+    branch, _ = jobs.run("a1", **ANN)
+    _, start = jobs.run("b1", **second)
+    assert start.endswith(f": {branch} belongs to ann")
+
+
 def test_naming_the_branch_of_another_owner_is_refused(jobs):
     jobs.run("a1", branch="out", **ANN)
     assert "name that workspace" in jobs.fail("b1", branch="out", **BOB)
@@ -136,9 +143,11 @@ def test_an_owner_builds_on_their_own_red_work(repo, jobs):
 def test_a_command_without_an_id_means_the_users_own_job(repo, jobs, monkeypatch):
     monkeypatch.chdir(repo)
     monkeypatch.setenv("CONVOY_OWNER", "ann")
+    git(repo, "branch", "other")
+    jobs.run("elsewhere", ref="other", **ANN)  # `convoy apply` must not take this instead
     jobs.run("b1", **BOB)
     assert jobs.wait(read_inbox(jobs.fleet, repo)) is None
-    with pytest.raises(BadInput, match="no job has the owner 'ann'"):
+    with pytest.raises(BadInput, match="belongs to 'bob', not to 'ann'"):
         jobs.wait(find_job(jobs.fleet.jobs(), None))
     ownerless = jobs.end_of(jobs.submit("n1"))
     assert jobs.wait(find_job(jobs.fleet.jobs(), None)).job_id == ownerless.job_id

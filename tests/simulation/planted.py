@@ -200,8 +200,8 @@ class RetryHoldsSlot(PoolEngine):
 
 
 class SlotLanes(Lanes):
-    def again(self, lane: Lane, until: float) -> None:
-        super().again(lane, until)
+    def again(self, lane: Lane, until: float, *, is_put_off: bool = False) -> None:
+        super().again(lane, until, is_put_off=is_put_off)
         self.running += 1
 
     def _free(self, lane: Lane) -> None:

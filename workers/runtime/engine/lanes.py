@@ -168,8 +168,9 @@ class Lanes:
         delivery.attempt = attempt
         self._put_back(lane, delivery)
 
-    def again(self, lane: Lane, until: float) -> None:
-        delivery = self._release(lane, is_put_off=True)
+    def again(self, lane: Lane, until: float, *, is_put_off: bool = False) -> None:
+        """Retry a task later. If it is put off, its owner's other tasks probably can't run either."""
+        delivery = self._release(lane, is_put_off=is_put_off)
         lane.blocked_until = until
         self.blocked += 1
         self._pushed += 1
@@ -217,7 +218,7 @@ class Lanes:
         if retry_at is None:
             self.give_back(lane)
         else:
-            self.again(lane, retry_at)
+            self.again(lane, retry_at, is_put_off=True)  # a receipt names no cause, which may be a pause
 
     def borrow(self, delivery: Delivery) -> Lane | None:
         """Give another worker's task a spare slot, if there is one. It counts as running from then on."""

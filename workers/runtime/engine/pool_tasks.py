@@ -5,7 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
-from codeconvoy.schemas.errors import Refused, TooLarge, Unavailable, Undecodable
+from codeconvoy.schemas.errors import GateQueueFull, Paused, Refused, TooLarge, Unavailable, Undecodable
 from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -171,7 +171,8 @@ class PoolTasks:
         if isinstance(why, Unavailable) and why.retry_within is not None:
             delay = min(delay, why.retry_within)
         delivery.retries += 1
-        self._lanes.again(lane, asyncio.get_running_loop().time() + delay)
+        is_put_off = isinstance(why, Paused | GateQueueFull)
+        self._lanes.again(lane, asyncio.get_running_loop().time() + delay, is_put_off=is_put_off)
         logger.warning("retrying the task in %.0f s: %s", delay, why)
 
     def _stop_partition(self, delivery: Delivery, undecodable: Undecodable) -> Sequence[Delivery]:

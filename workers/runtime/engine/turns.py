@@ -93,7 +93,7 @@ class Turns(Generic[T]):
         self._places: dict[T, tuple[int, SlotShare]] = {}
         self._running = Counter[_Group]()
         self._put_off: set[_Group] = set()
-        """The owners that have had a task put off since a task last ended."""
+        """The owners that have had a task put off since a task last ended, or a slot stayed free."""
 
     def __bool__(self) -> bool:
         return bool(self._places)
@@ -125,6 +125,7 @@ class Turns(Generic[T]):
                 if (item := self._lines[priority].first(self._running, without)) is not None:
                     self.discard(item)
                     return item
+        self._put_off.clear()
         return None
 
     def take_slot(self, share: SlotShare) -> None:

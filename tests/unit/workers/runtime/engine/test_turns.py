@@ -72,8 +72,26 @@ def test_owners_at_a_ceiling_leave_the_slot_to_others_and_keep_their_priority():
     queue(lanes, "b", "paused", 100, priority=5)
     queue(lanes, "c", "plain", 9)
     for _ in "ab":
-        lanes.again(lanes.next(), until=15)
+        lanes.again(lanes.next(), until=15, is_put_off=True)
     lane = lanes.next()
     assert job_of(lane) == "plain"
     lanes.give_back(lane)
     assert job_of(lanes.next()) == "paused"
+
+
+def test_an_ordinary_retry_lets_no_lower_priority_pass():
+    lanes = Lanes(1)
+    queue(lanes, "a", "urgent", 2, priority=5)
+    queue(lanes, "b", "plain")
+    lanes.again(lanes.next(), until=15)
+    assert job_of(lanes.next()) == "urgent"
+
+
+def test_an_earlier_pause_on_an_idle_worker_lets_no_lower_priority_pass():
+    lanes = Lanes(2)
+    queue(lanes, "a", "paused")
+    lanes.again(lanes.next(), until=15, is_put_off=True)
+    assert lanes.next() is None
+    queue(lanes, "a", "urgent", 2, priority=5)
+    queue(lanes, "b", "plain", 2)
+    assert [job_of(lane) for lane in fill(lanes)] == ["urgent", "urgent"]

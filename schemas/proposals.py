@@ -147,6 +147,8 @@ class Terms(_Record, frozen=True, kw_only=True):
     """Its author has been asked about an overdue check, or can't be. The check gets its whole time limit."""
     owner: str = ""
     """The job's owner, who also pays for merges."""
+    has_ceilings: bool = False
+    """The fleet had ceilings when the round was dispatched. An empty Redis can't tell a worker that."""
     earlier_usd: float = 0.0
     """The cost of the jobs that this job continues."""
 

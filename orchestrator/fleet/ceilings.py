@@ -20,12 +20,13 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.schemas import budget, decoding
 from codeconvoy.schemas.budget import Ceilings, Ledger
-from codeconvoy.schemas.errors import BusError, Unavailable, Undecodable
+from codeconvoy.schemas.errors import BusError, CeilingReached, Unavailable, Undecodable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact
 from codeconvoy.workers.llm.safeguards.budget import CeilingSource
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS, day_name, day_of
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 
+PUBLISH_SECONDS = 5.0
 REFRESH_SECONDS = 2.0
 CLOCK_SKEW_MS = 600_000
 """A day is read from this long before midnight, since a broker may stamp records by its own clock."""
@@ -67,7 +68,7 @@ class FleetCeilings(CeilingSource):
     def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet
         self._key = f"{{{fleet.redis_prefix}:ceilings}}"
-        self._published = Ceilings()
+        self._published: Ceilings | None = None
         """Kept while Redis is unavailable or empty."""
         self._read_at = -math.inf
         self._costs: DayCosts | None = None
@@ -87,14 +88,19 @@ class FleetCeilings(CeilingSource):
         return await self._fleet.redis.set(self._key, own, get=True) not in (None, own)
 
     @override
-    async def ceilings(self) -> Ceilings:
+    async def ceilings(self, *, are_needed: bool) -> Ceilings:
         """Return the orchestrator's ceilings, with this process's own for each that it has not set."""
         clock = asyncio.get_running_loop().time
-        if clock() - self._read_at >= REFRESH_SECONDS:
+        if clock() - self._read_at >= REFRESH_SECONDS or (are_needed and self._published is None):
             with suppress(RedisError, OSError):
                 if raw := await self._fleet.redis.get(self._key):
                     self._published = decoding.from_json(raw, type=Ceilings)
             self._read_at = clock()
+        if self._published is None:
+            if are_needed:
+                reason = "waiting for the orchestrator to publish the fleet's ceilings in Redis"
+                raise CeilingReached(reason, "Is `convoy orchestrator` running?", PUBLISH_SECONDS)
+            return self._fleet.settings.ceilings
         chosen = {name: usd for name, usd in msgspec.structs.asdict(self._published).items() if usd}
         return msgspec.structs.replace(self._fleet.settings.ceilings, **chosen)
 

@@ -15,7 +15,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.fleet.ceilings import DayCosts, FleetCeilings
+from codeconvoy.orchestrator.fleet.ceilings import PUBLISH_SECONDS, DayCosts, FleetCeilings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
@@ -24,13 +24,13 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.job_facts import JobFact, WorkPaused
+from codeconvoy.workers.llm.prices import is_free, own_price
 from codeconvoy.workers.llm.safeguards.budget_scopes import ceiling_reached, day_name, day_of, day_scopes
 from codeconvoy.workers.llm.safeguards.budget_state import room
 from codeconvoy.workers.llm.safeguards.chain import budget_states, forget_budget_states
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
 from codeconvoy.workers.tasks.pauses import announcement_of
 
-WATCH_SECONDS = 5.0
 RENEW_MS = 20_000
 """A pause that no worker has renewed is renewed this long before its end."""
 MAX_OWNERS = 20
@@ -90,7 +90,11 @@ class CeilingWatch:
 
     @cached_property
     def _paid_roles(self) -> set[str]:
-        return {name for name, role in self._fleet.roles.items() if presence_of(role).servers}
+        return {
+            name
+            for name, role in self._fleet.roles.items()
+            if presence_of(role).servers and not is_free(own_price(role))
+        }
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -99,8 +103,8 @@ class CeilingWatch:
                 await self.update()
             except (Unavailable, BusError, RedisError, OSError) as error:
                 if self._ceilings.has_any:
-                    logger.warning("checking the ceilings again in %.0f s: %s", WATCH_SECONDS, error)
-            await asyncio.sleep(WATCH_SECONDS)
+                    logger.warning("checking the ceilings again in %.0f s: %s", PUBLISH_SECONDS, error)
+            await asyncio.sleep(PUBLISH_SECONDS)
 
     async def update(self) -> None:
         has_changed = await self._source.publish()

@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.orchestrator.service.updates import updates_between
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
@@ -31,6 +32,7 @@ from codeconvoy.schemas.job_facts import (
 from codeconvoy.schemas.job_spec import JobMode, JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
+from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_text
 from codeconvoy.workers.runtime.bus.records import decoded, outgoing_task
@@ -44,6 +46,10 @@ class Orchestrator(JobConsumer):
     """The orchestrator, as a `FoldConsumer`."""
 
     name = NAME
+
+    def __init__(self, codec: Codec, topics: Topics, *, has_ceilings: bool = False) -> None:
+        super().__init__(codec, topics)
+        self._has_ceilings = has_ceilings
 
     @override
     def wait(self, state: JobState) -> int | None:
@@ -109,7 +115,8 @@ class Orchestrator(JobConsumer):
 
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
         """Return the record that queues a task, or that gives it up if it is too large for a record."""
-        task = command.task
+        terms = msgspec.structs.replace(command.task.terms, has_ceilings=self._has_ceilings)
+        task = msgspec.structs.replace(command.task, terms=terms)
         partition = partition_for(job, task, self._topics.partitions)
         try:
             return outgoing_task(self._codec, self._topics, task, partition)

@@ -14,13 +14,15 @@ from codeconvoy.orchestrator.fleet.connection import connect
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.processes.components import folds_of
 from codeconvoy.orchestrator.service.ceiling_watch import MAX_OWNERS, CeilingMetrics, CeilingWatch
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.schemas.budget import NANO, Amounts, Ceilings
 from codeconvoy.schemas.errors import CeilingReached, OverBudget, Unavailable
-from codeconvoy.schemas.job_facts import JobFact
+from codeconvoy.schemas.job_facts import JobFact, JobSubmitted
 from codeconvoy.schemas.job_spec import Pipeline
 from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import OwnPrice
 from codeconvoy.workers.llm.provider import Origin, Reply, Stop
@@ -30,6 +32,7 @@ from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS, day_of
 from codeconvoy.workers.llm.safeguards.chain import budget_states
 from codeconvoy.workers.llm.safeguards.cost_log import CostLoggingProvider
 from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
+from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.contract.bus_world import run
 from tests.support.models.scripted_provider import USAGE, request
 from tests.support.worlds.job_world import JobWorld, spec
@@ -67,6 +70,7 @@ class Process:
     def __init__(self, company, price=PRICE, **ceilings):
         settings = replace(company.fleet.settings, ceilings=Ceilings(**ceilings))
         fleet = replace(company.fleet, settings=settings, now=lambda: company.now, roles={ROLE.name: ROLE})
+        self.fleet = fleet
         self.registry = CollectorRegistry()
         metrics = ModelMetrics(self.registry)
         self.source = FleetCeilings(fleet)
@@ -188,6 +192,43 @@ def test_workers_follow_the_orchestrator_and_calls_without_a_ceiling_count_later
         await Process(company, owner_day_usd=5).watch.update()
         await unset.spend_all("a")
         assert company.model.bill == {"a": 5}
+
+    play(scenario)
+
+
+def test_a_worker_that_starts_on_an_empty_redis_waits_only_if_the_fleet_has_ceilings(play):
+    def call_from(process):
+        submitted = JobSubmitted(spec=spec(owner="a"))
+        fact = JobFact(fact_id="f", job_id="j", timestamp=0, source="test", payload=submitted)
+        fleet = process.fleet
+        record = Record(fleet.topics.jobs, 0, 0, "j", fleet.codec.encode(fact))
+        fold = folds_of("orchestrator", fleet)["orchestrator"]
+        _, (output,) = fold.step(fold.empty("j"), record, 0)
+        return replace(request(), origin=Origin.of(fleet.codec.decode(output.value, Task)))
+
+    async def scenario(company):
+        worker = Process(company)
+        await worker.provider.call(call_from(Process(company)))
+        orchestrator = Process(company, owner_day_usd=2)
+        call = call_from(orchestrator)
+        with pytest.raises(CeilingReached, match="waiting for the orchestrator"):
+            await worker.provider.call(call)
+        with pytest.raises(CeilingReached, match="waiting for the orchestrator"):
+            await worker.budgets.check_start(call.origin)
+        await orchestrator.watch.update()
+        await worker.provider.call(call)
+        with pytest.raises(CeilingReached, match="daily ceiling"):
+            await worker.provider.call(call)
+        assert company.model.bill == {"a": 2}
+
+    play(scenario)
+
+
+def test_a_free_model_works_under_a_ceiling_that_is_exceeded(play):
+    async def scenario(company):
+        await Process(company).call("a")
+        await Process(company, price=replace(PRICE, out=Decimal(0)), fleet_day_usd=0.5).call("b")
+        assert company.model.bill == {"a": 1, "b": 1}
 
     play(scenario)
 

@@ -113,19 +113,25 @@ def check_prices(role: Role) -> None:
         raise BadInput(field, "some of the model's prices are missing", "Give price_in and price_out")
 
 
-def price_of(role: Role) -> Price | None:
-    """Return the role's own price, the listed one, or one assumed from the model's family; else None."""
+def own_price(role: Role) -> OwnPrice | None:
     options = role.options
     if "price_in" in options and "price_out" in options:
         into, written = Decimal(options["price_in"]), options.get("price_cache_write")
         cached, out = Decimal(options.get("price_cached", into)), Decimal(options["price_out"])
         return OwnPrice(into, cached, out, None if written is None else Decimal(written))
+    return None
+
+
+def price_of(role: Role) -> Price | None:
+    """Return the role's own price, the listed one, or one assumed from the model's family; else None."""
+    if (own := own_price(role)) is not None:
+        return own
     if (cloud := cloud_of(role)) is not None:
         return _cloud_price(cloud, role.model)
     from genai_prices import Usage, calc_price
 
     with suppress(LookupError):
-        if server := options.get("base_url"):
+        if server := role.options.get("base_url"):
             return ListPrice(calc_price(Usage(), role.model, provider_api_url=server).model_price)
         return ListPrice(calc_price(Usage(), role.model, provider_id=role.provider).model_price)
     return _price_by_name(role.model)
@@ -161,6 +167,11 @@ def _price_by_name(model: str) -> ListPrice | None:
         return dearest_price(vendor, model)
     newest = max(_version(entry.id) for entry in family)
     return _dearest((entry for entry in family if _version(entry.id) == newest), model)
+
+
+def is_free(price: Price | None) -> bool:
+    """Return whether a role has set all its prices to 0."""
+    return isinstance(price, OwnPrice) and not any((price.into, price.cached, price.out, price.written))
 
 
 def budget_price(role: Role) -> Price:

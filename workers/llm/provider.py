@@ -66,12 +66,21 @@ class Origin:
     """The cost of the jobs that this job continues."""
     ceilings: Ceilings = field(default_factory=Ceilings)
     """Filled in for each call by `Budgets.with_ceilings`, since the operator may change them."""
+    needs_ceilings: bool = False
+    """No call is made until the orchestrator's ceilings are known."""
 
     @classmethod
     def of(cls, task: Task) -> "Origin":
         terms = task.terms
         return cls(
-            task.workspace, task.job_id, task.task_id, task.round, terms.budget, task.owner, terms.earlier_usd
+            task.workspace,
+            task.job_id,
+            task.task_id,
+            task.round,
+            terms.budget,
+            task.owner,
+            terms.earlier_usd,
+            needs_ceilings=terms.has_ceilings,
         )
 
     @property

@@ -266,7 +266,8 @@ def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
     codec, topics = fleet.codec, fleet.topics
     if kind == "orchestrator":
         submissions = Submissions(codec, topics, fleet.roles)
-        return {kind: Orchestrator(codec, topics), f"{kind}.{submissions.name}": submissions}
+        orchestrator = Orchestrator(codec, topics, has_ceilings=fleet.settings.ceilings.has_any)
+        return {kind: orchestrator, f"{kind}.{submissions.name}": submissions}
     if kind == "detector":
         return {kind: Detector(codec, topics)}
     folds = WorkspaceProjector(codec, topics), ResultIndex(codec, topics), JobProjector(codec, topics)

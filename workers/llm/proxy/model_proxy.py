@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.prices import is_free, own_price
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.agent_calls import CLOSE_SECONDS, AgentCalls
@@ -83,7 +84,8 @@ class ModelProxy:
     async def check_start(self, origin: Origin) -> None:
         """Raise `Paused` while an agent would find its model at a usage limit, or a daily ceiling reached."""
         await self._models.check_usage_limits()
-        await self._models.budgets.check_start(origin)
+        if not is_free(own_price(self._models.role)):
+            await self._models.budgets.check_start(origin)
 
     async def close(self) -> None:
         await self._models.close()

@@ -34,7 +34,7 @@ from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.metrics import ModelMetrics
-from codeconvoy.workers.llm.prices import Price
+from codeconvoy.workers.llm.prices import Price, is_free
 from codeconvoy.workers.llm.provider import (
     Call,
     Meter,
@@ -121,7 +121,9 @@ class CeilingSource(Protocol):
         """Return the milliseconds since the epoch."""
         ...
 
-    async def ceilings(self) -> Ceilings: ...
+    async def ceilings(self, *, are_needed: bool) -> Ceilings:
+        """Return the ceilings. Raise `CeilingReached` if they are needed, but not known yet."""
+        ...
 
     async def ledger(self, day: int, name: str) -> Ledger:
         """Read the costs of a daily scope from the log, up to its current end. May raise Unavailable."""
@@ -136,7 +138,7 @@ class _NoCeilings(CeilingSource):
         return 0
 
     @override
-    async def ceilings(self) -> Ceilings:
+    async def ceilings(self, *, are_needed: bool) -> Ceilings:
         return Ceilings()
 
     @override
@@ -190,7 +192,7 @@ class Budgets:
         """The money that the next call of each waiting task needs."""
 
     async def with_ceilings(self, origin: Origin) -> Origin:
-        return replace(origin, ceilings=await self._source.ceilings())
+        return replace(origin, ceilings=await self._source.ceilings(are_needed=origin.needs_ceilings))
 
     async def hold(
         self, origin: Origin, worst: Amounts, need: Need | None = None, *, may_pause: bool = False
@@ -320,7 +322,8 @@ class Budgets:
         """Raise `CeilingReached` if a coding agent would get a slot and a checkout only to be refused."""
         now = self._source.now()
         own_need = self._refused.get(origin.task_id, 0)
-        for scope in day_scopes(await self._source.ceilings(), origin.owner, day_of(now)):
+        origin = await self.with_ceilings(origin)
+        for scope in day_scopes(origin.ceilings, origin.owner, day_of(now)):
             left, refused = await self._states.change(scope.name, partial(room, budget=scope.budget))
             cap = cap_of(scope.budget).nano_usd
             if left < own_need <= cap or left < min(refused, START_SHARE * cap):
@@ -448,7 +451,7 @@ class BudgetedProvider(Provider):
             OverBudget: the job's budget is used up; no call was made.
             Unavailable: it is held by other calls, or not known; no call was made.
         """
-        origin = await self._budgets.with_ceilings(request.origin) if request.origin else None
+        origin = await self._origin_of(request)
         request = replace(request, origin=origin)
         if origin is None or not origin.has_cap:
             return await self._provider.call(request)
@@ -471,6 +474,14 @@ class BudgetedProvider(Provider):
             raise self._budgets.cut_off(held, paid.max_output_tokens)
         usage = msgspec.structs.replace(reply.usage, prompt_sha256=fingerprint(self.name, request))
         return replace(reply, usage=usage)
+
+    async def _origin_of(self, request: Call) -> Origin | None:
+        """Return a call's origin with the ceilings that limit it. None of them stops a free call."""
+        if request.origin is None:
+            return None
+        if is_free(self._price) and not worst_of(request, self._price).nano_usd:  # a web search has a fee
+            return replace(request.origin, ceilings=Ceilings())
+        return await self._budgets.with_ceilings(request.origin)
 
     @override
     async def close(self) -> None:

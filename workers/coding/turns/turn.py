@@ -81,8 +81,10 @@ class AgentTurn:
     """Returns a notice if the agent repeats itself. Raises an error if it has to stop."""
     is_awaited: Callable[[], Awaitable[bool]] | None = None
     """Whether a user waits for the next look, as `convoy diff` does."""
-    _may_warn: bool = True
-    """The agent can still get the notice about its commands in the background."""
+    _was_warned: bool = False
+    """The agent has had the notice about its commands in the background."""
+    _is_ending: bool = False
+    """The program has been told to exit, so no message reaches it."""
 
     async def run(self, stdin: bytes) -> Ended:
         await self.session.write(stdin)
@@ -112,22 +114,25 @@ class AgentTurn:
             has_finished = self.progress.has_ended
             if self.preset.events and self.preset.events.woken:
                 has_finished = self.progress.is_asleep and not before.is_asleep
+                if not (self.progress.is_asleep or self._is_ending):  # any earlier end was only a pause
+                    self.progress = msgspec.structs.replace(self.progress, has_ended=False)
             if has_finished and not self.progress.background:
                 self._close_stdin()
 
     def _close_stdin(self) -> None:
-        self._may_warn = False
+        self._is_ending = True
         self.session.close_stdin()
 
     async def _end_background(self) -> None:
         """Take the next step to end the program of a finished agent."""
         if not self.progress.background:
             self._close_stdin()
-        elif self._may_warn and not self.progress.failure:
-            self._may_warn = False
+        elif not (self._was_warned or self._is_ending or self.progress.failure):
+            self._was_warned = True
             self.progress = msgspec.structs.replace(self.progress, is_asleep=False)
             await self._send(messages.background_message(self.progress.background))
         else:
+            self._is_ending = True
             self.session.interrupt(signal.SIGTERM)  # unlike a kill, this lets it store its session
 
     async def _watch(self) -> None:

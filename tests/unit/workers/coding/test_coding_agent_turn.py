@@ -8,9 +8,11 @@ from typing import Any
 
 import pytest
 
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.turns import turn
+from codeconvoy.workers.coding.turns.inbox import Inbox
 from tests.support.waits import WAIT_SECONDS
 
 
@@ -164,3 +166,51 @@ def test_a_finished_agent_gets_one_notice_and_then_its_server_is_stopped(script,
     assert b"npm run dev" in notice
     assert ended.progress.summary == "Again."
     assert not running.is_stuck
+
+
+class WaitingForBuild(WithServer):
+    """Claude Code that has paused for its build, is woken by the end of that, and then exits."""
+
+    def __init__(self, *later):
+        super().__init__([in_background("local_bash"), RESULT, in_background(), {"subtype": "init"}, *later])
+        self.inbox = Inbox()
+
+    async def look(self, progress):
+        if progress.is_asleep:
+            self.inbox.messages = [UserMessage(number=1, text="Use tabs")]
+        event = self.script.pop(0) if self.script else None
+        if event != "silence":
+            self.printed.put_nowait(event)
+        return ""
+
+    write = Silent.write
+    close_stdin = Silent.close_stdin
+    cpu_seconds = Silent.cpu_seconds
+
+    async def kill(self):
+        self.printed.put_nowait(None)
+
+    def play(self):
+        running = turn.AgentTurn(
+            presets()["claude-code"],
+            self,
+            self.look,
+            lambda: running.progress.is_asleep,
+            300,
+            inbox=self.inbox,
+        )
+        return asyncio.run(running.run(b"do it")).progress
+
+
+def test_a_woken_agent_has_its_usual_time_and_gets_the_users_messages(monkeypatch):
+    monkeypatch.setattr(turn, "LOOK_SECONDS", 0)
+    monkeypatch.setattr(turn, "ENDED_SECONDS", 0)
+    session = WaitingForBuild(*["silence"] * 9, RESULT | {"result": "It builds."})
+    progress = session.play()
+    assert (progress.has_ended, progress.summary) == (True, "It builds.")
+    assert b"Use tabs" in session.written[-1]
+
+
+def test_a_woken_agent_that_crashes_has_not_finished(monkeypatch):
+    monkeypatch.setattr(turn, "LOOK_SECONDS", 0)
+    assert not WaitingForBuild().play().has_ended

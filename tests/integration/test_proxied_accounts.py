@@ -358,6 +358,39 @@ def test_a_reply_that_the_server_itself_cuts_off_reaches_the_agent(place):
     assert "response.incomplete" in response.text and (len(place.server.asked), calls.cut_by) == (2, "")
 
 
+@pytest.mark.parametrize(
+    ("most", "lengths", "limits"),
+    [
+        pytest.param(
+            128_000, [20_000, 50, 20_000], [16_000, *[64_000] * 3], id="only one reply is paid twice"
+        ),
+        pytest.param(16_384, [5_000, 15_000], [16_000] * 2, id="a limit that was accepted is not lowered"),
+        pytest.param(32_768, [20_000], [16_000, 64_000, 32_000], id="a raised limit is refused"),
+    ],
+)
+def test_an_added_limit_rises_only_after_a_cut_and_stays(place, most, lengths, limits):
+    too_high = status(400, message="max_output_tokens is too large", param="max_output_tokens")
+    place.budget = Budget(usd=50)
+
+    def writing(tokens):
+        return lambda asked: too_high if limit_of(asked) > most else needing(tokens)(asked)
+
+    async def test():
+        async with place.client("responses") as client:
+            body = client.body(model=MODELS["responses"], stream=True)
+            del body["max_output_tokens"]
+            for tokens in lengths:
+                place.server.model = writing(tokens)
+                try:
+                    response = await client.http.post(client.path(), json=body)
+                except httpx2.RemoteProtocolError:
+                    response = await client.http.post(client.path(), json=body)
+                assert "half" not in response.text
+
+    run(place, test)
+    assert list(map(limit_of, place.server.asked)) == limits
+
+
 def test_an_added_limit_is_lowered_until_the_server_takes_it(place):
     too_high = status(400, message="max_output_tokens is too large: at most 8192", param="max_output_tokens")
     place.server.model = lambda asked: too_high if limit_of(asked) > 8_192 else "done"

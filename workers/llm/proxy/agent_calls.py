@@ -58,7 +58,7 @@ if TYPE_CHECKING:
 MAX_OUTPUT_TOKENS = 128_000
 """The highest limit for a request that names none, under a budget: the most that OpenAI's models write."""
 FIRST_OUTPUT_TOKENS = 16_000
-"""The same limit while replies are short. OpenAI counts all of it against the tokens per minute."""
+"""The same limit until a reply reaches it. OpenAI counts all of it against the tokens per minute."""
 UNKNOWN_WINDOW = 1_000_000
 """The context window, in tokens, that is assumed for an unknown model."""
 USUAL_OUTPUT_TOKENS = 8_192
@@ -99,6 +99,8 @@ class AgentCalls:
         wait_seconds = float(models.role.options.get("wait_seconds", WAIT_SECONDS))
         self._waits = Waits(server_of(models.role), wait_seconds)
         self._last_output = 0
+        self._added_limit = FIRST_OUTPUT_TOKENS
+        """It never falls again, since each reply that it cuts off is paid for twice."""
         self._ceilings: dict[str, int] = {}
         """The output limits for the models whose server has refused a higher one."""
         self._server_cuts = False
@@ -234,7 +236,7 @@ class AgentCalls:
             ceiling = self._ceilings.get(model, MAX_OUTPUT_TOKENS)
             added = ceiling
             if is_ours and self._models.role.provider == "openai":
-                added = min(ceiling, max(FIRST_OUTPUT_TOKENS, GROWTH * self._last_output))
+                added = min(ceiling, self._added_limit)
             try:
                 reply = await self._call(asked, receiver, added, ceiling)
             except CallFailed as failed:
@@ -247,6 +249,8 @@ class AgentCalls:
                 if receiver.has_begun:  # the error was part of a stream, so the agent asks again
                     raise
                 continue
+            if self._last_output >= self._added_limit:
+                self._added_limit *= GROWTH
             if not reply.is_withheld:
                 return reply
             if receiver.has_begun or receiver.is_gone():

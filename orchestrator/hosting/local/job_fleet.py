@@ -113,7 +113,7 @@ def _check_sandbox(settings: Settings, spec: JobSpec, known: Mapping[str, Role])
     from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
 
     has_agents = any(known[name].provider == CODING_AGENT for name in roles_asked(spec))
-    has_commands = spec.check or spec.prepare or spec.until
+    has_commands = spec.check or spec.until or (spec.prepare and spec.preflight)
     if (has_agents or has_commands) and not settings.unsandboxed:
         bubblewrap()
 

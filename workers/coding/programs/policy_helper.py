@@ -68,8 +68,7 @@ def _run(helper: PolicyHelper) -> Policy | str:
 
 def _claude_version() -> str:
     try:
-        return run_program(["claude", "--version"], VERSION_SECONDS, directory=os.sep).printed.partition(" ")[
-            0
-        ]
+        ended = run_program(["claude", "--version"], VERSION_SECONDS, directory=os.sep)
     except OSError:  # a model role follows the same settings without the program
         return ""
+    return ended.printed.partition(" ")[0]

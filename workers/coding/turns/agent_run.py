@@ -144,6 +144,7 @@ class AgentRun:
         message, preset = message or description, self.program.preset
         failed_turns = 0
         denied: dict[str, None] = {}
+        has_worked = False
         while failed_turns < MAX_TURNS:
             ended = await self._run_turn(description, message, news)
             if failure := failure_of(preset, ended):
@@ -154,6 +155,7 @@ class AgentRun:
                 return verdict
             objection, message = verdict, verdict.message
             denied |= dict.fromkeys(ended.progress.denied)
+            has_worked = has_worked or not objection.lacks_work
             failed_turns += objection.is_fault
             self._fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             self._activity = msgspec.structs.replace(self._activity, fault=self._fault)
@@ -164,7 +166,7 @@ class AgentRun:
             reason += f". It was not allowed to use {messages.listed(list(denied))[:MAX_QUOTE_CHARS]}"
         if objection.check_cause and not objection.is_final:
             raise CheckStillFails(reason, objection.check_cause, objection.failed_tests)
-        is_blocked = denied and objection.lacks_work  # another round would have the same permissions
+        is_blocked = denied and not has_worked  # another round would have the same permissions
         raise AgentError(reason, retryable=not (objection.is_final or is_blocked))
 
     @property

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -125,13 +126,13 @@ def test_jobs_are_answered_though_the_updates_are_forbidden(kafka, fleet):
 def test_a_denied_read_is_told_apart_so_that_a_worker_can_ask_for_an_archived_job(kafka, fleet):
     kafka.grant(printed(fleet, "git", OPERATOR))
     fleet.ask(lambda parts: parts.prepare())
-    fleet.environment["CONVOY_KAFKA_OPTIONS"] = options(kafka, "git")
 
     async def read(parts):
         with pytest.raises(ReadDenied):
             await anext(read_range(parts.bus.reader(), TopicPartition(parts.topics.jobs, 0), 0, 1))
 
-    fleet.ask(read)
+    with patch.dict(fleet.environment, CONVOY_KAFKA_OPTIONS=options(kafka, "git")):
+        fleet.ask(read)
 
 
 def test_the_doctor_names_the_rights_that_are_missing(kafka: SecuredKafka, fleet: ProcessFleet) -> None:

@@ -66,7 +66,7 @@ class Agent:
         self.told = work.run.told
         record = self.world.record(payload, self.task.task_id)
         record = replace(record, round=self.task.round)
-        self.former = StoredResult(proposal=record, session=work.run.read_session(work.others.known))
+        self.former = StoredResult(proposal=record, session=work.run.conversation.read(work.others.known))
         self.world.log.add(record)
         answer = self.world.log.workspace.round(self.task.task_id).answer
         assert answer is not None
@@ -88,10 +88,12 @@ class Agent:
         work = self.begin(stop)
         with pytest.raises(AgentError, match="stopped"):
             asyncio.run(work.complete(self.former))
-        draft = asyncio.run(work._propose(asyncio.run(work.others.reconcile(collect(work.checkout)))))
+        draft = asyncio.run(
+            work._proposer.propose(asyncio.run(work.others.reconcile(collect(work.checkout))))
+        )
         record = replace(self.world.record(draft, self.task.task_id), round=self.task.round)
         self.former = StoredResult(
-            proposal=record, is_draft=True, session=work.run.read_session(work.others.known)
+            proposal=record, is_draft=True, session=work.run.conversation.read(work.others.known)
         )
         self.task = replace(self.task, round=self.task.round - 1)
         rmtree(work.checkout.path)
@@ -125,8 +127,8 @@ class Agent:
             calls=calls,
             activities=AsyncMock(),
             conflicts=conflicts,
-            session_id="s",
         )
+        run.conversation.session_id = "s"
         run.script = script
         return EditRound(
             SimpleNamespace(instructions="", workspaces=log, checkouts=checkouts, agent_id="a"),
@@ -137,4 +139,4 @@ class Agent:
 
 
 def follow(work):
-    return asyncio.run(work._follow_workspace(asyncio.run(work.checkout.collect())))
+    return asyncio.run(work._updates.follow_workspace(asyncio.run(work.checkout.collect())))

@@ -115,7 +115,7 @@ class Author:
         return f"{editing.run.told}\n\n{editing.run.inbox.take(is_resumed=True)}", editing.checkout.path
 
     def objection(self, editing):
-        return asyncio.run(editing._judge(Ended(Progress(has_ended=True, summary="Done")))).message
+        return asyncio.run(editing._judge.judge(Ended(Progress(has_ended=True, summary="Done")))).message
 
 
 @pytest.fixture
@@ -218,7 +218,7 @@ def objection_to(author, failure):
         return failure
 
     editing = author.agent.begin(author.edit)
-    editing._check = SimpleNamespace(failure=fail, commands=editing._check.commands)
+    editing._state.check = SimpleNamespace(failure=fail, commands=editing._state.check.commands)
     author.edit(editing.checkout.path)
     return author.objection(editing)
 
@@ -284,7 +284,7 @@ def test_failed_hook(author, message):
         return HookResult(refusal=f"ruff....Failed\n{PATH}:7:5: ARG001 Unused function argument: `strip`")
 
     editing = author.agent.begin(author.edit)
-    editing._hooks = AgentHooks(SimpleNamespace(hooks=("pre-commit",), run=refuse), bool, print)
+    editing._judge._hooks = AgentHooks(SimpleNamespace(hooks=("pre-commit",), run=refuse), bool, print)
     author.edit(editing.checkout.path)
     message("sent_back/failed_hook", author.objection(editing))
 

@@ -14,19 +14,19 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, CheckStillFails
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
-from codeconvoy.schemas.proposals import AgentSession, Carried
 from codeconvoy.schemas.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.coding.programs.instructions import install_instructions
 from codeconvoy.workers.coding.programs.presets import Preset, PresetValues, start_of
-from codeconvoy.workers.coding.programs.printed_events import Progress, stored_reports
+from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
+from codeconvoy.workers.coding.turns.agent_conversation import AgentConversation
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.loops import LoopGuard, session_entries, tool_uses_in
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
-from codeconvoy.workers.coding.turns.reported_cost import ReportedCost
+from codeconvoy.workers.coding.turns.run_reporter import RunReporter
 from codeconvoy.workers.coding.turns.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs
@@ -39,11 +39,7 @@ from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 
 MAX_TURNS = 3
-"""Failed turns allowed in one round."""
-MAX_SESSION_BYTES = 32_000_000
-"""A longer conversation is not stored, and the next round starts a new one."""
-SESSION_TAIL_BYTES = 1_000_000
-"""The end of a session file that is searched for a loop."""
+"""A round ends after this many failed turns."""
 PLACEHOLDER_KEY = "convoy"
 _SLASH_COMMAND = re.compile(r"/[\w:.-]+(?:\s|$)")
 
@@ -103,7 +99,7 @@ class AgentRun:
     is_repeated: bool = False
     """Another worker started this round and did not finish it."""
     has_started: bool = False
-    session_id: str = ""
+    conversation: AgentConversation = field(init=False)
     summary: str = ""
     """The agent's last message."""
     answer: str = ""
@@ -114,14 +110,16 @@ class AgentRun:
     refusals: Refusals = field(default_factory=Refusals)
     folders: Sequence[Path] = ()
     """The folders that the fleet writes to on this machine. A full disk there must not end the agent."""
-    checkpoint: Callable[[bool], Awaitable[bool]] | None = None
-    """`Checkpoints.store_if_due`. Called repeatedly while the agent's work could be continued."""
+    reporter: RunReporter = field(init=False)
     _loops: LoopGuard = field(default_factory=LoopGuard)
-    _fault: str = ""
-    _activity: Activity = field(default_factory=Activity)
     _interrupts: int = 0
     _was_nudged: bool = False
-    _reported: ReportedCost = field(default_factory=ReportedCost)
+
+    def __post_init__(self) -> None:
+        self.conversation = AgentConversation(
+            self.program, self.sandbox, self.checkout, has_proxy=bool(self.url)
+        )
+        self.reporter = RunReporter(self.task.task_id, self.activities, self.folders)
 
     async def complete(
         self,
@@ -148,83 +146,43 @@ class AgentRun:
         while failed_turns < MAX_TURNS:
             ended = await self._run_turn(description, message, news)
             if failure := failure_of(preset, ended):
-                cut = self.calls.cut_by
-                raise AgentError(f"{cut}. {failure.reason}", retryable=True) if cut else failure
+                if self.calls.cut_by:
+                    raise AgentError(f"{self.calls.cut_by}. {failure.reason}", retryable=True)
+                raise failure
             verdict = await retry_with_room(partial(judge, ended), self.folders)
             if not isinstance(verdict, Objection):
                 return verdict
             objection, message = verdict, verdict.message
             denied |= dict.fromkeys(ended.progress.denied)
             has_worked = has_worked or not objection.lacks_work
-            failed_turns += objection.is_fault
-            self._fault = objection.phrase if objection.is_fault or objection.check_cause else ""
-            self._activity = msgspec.structs.replace(self._activity, fault=self._fault)
-            await self.activities.write(self.task.task_id, self._activity)
-        hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""
-        reason = f"{preset.title}: {objection.reason}{hint}"
-        if denied and not (ended.progress.denied or objection.check_cause or objection.is_final):
-            reason += f". It was not allowed to use {messages.listed(list(denied))[:MAX_QUOTE_CHARS]}"
-        if objection.check_cause and not objection.is_final:
-            raise CheckStillFails(reason, objection.check_cause, objection.failed_tests)
-        is_blocked = denied and not has_worked  # another round would have the same permissions
-        raise AgentError(reason, retryable=not (objection.is_final or is_blocked))
+            if objection.is_fault:
+                failed_turns += 1
+            fault = objection.phrase if objection.is_fault or objection.check_cause else ""
+            await self.reporter.show_fault(fault)
+        raise self._error_for(objection, ended, list(denied), has_worked=has_worked)
+
+    def _error_for(
+        self, objection: Objection, last_turn: Ended, denied: list[str], *, has_worked: bool
+    ) -> AgentError:
+        """Return the error for an uncorrected fault. `denied` has the refused tools of all turns."""
+        reason = f"{self.program.preset.title}: {objection.reason}"
+        if objection.is_final:
+            return AgentError(f"{reason}. {patch_hint(self.task.task_id)}", retryable=False)
+        if objection.check_cause:
+            return CheckStillFails(reason, objection.check_cause, objection.failed_tests)
+        if denied and not last_turn.progress.denied:
+            reason += f". It was not allowed to use {messages.listed(denied)[:MAX_QUOTE_CHARS]}"
+        is_blocked = bool(denied) and not has_worked  # another round would have the same permissions
+        return AgentError(reason, retryable=not is_blocked)
 
     @property
     def usage(self) -> Usage | None:
         """The cost that the proxy has counted. With a subscription, the cost that the program reports."""
-        return self.calls.spent or self._reported.usage
-
-    async def show_check(self, commands: tuple[str, ...], since: int) -> None:
-        """Report which commands run on the agent's edits after its turn, and since when."""
-        checking = msgspec.structs.replace(self._activity, waiting="", checks=commands, check_since=since)
-        await self.activities.write(self.task.task_id, checking)
-        if await self._is_draft_requested():  # a check may take minutes
-            await self._store_checkpoint(is_requested=True)
-
-    async def _is_draft_requested(self) -> bool:
-        return self.checkpoint is not None and await self.activities.is_draft_requested(self.task.task_id)
-
-    async def _store_checkpoint(self, *, is_requested: bool) -> None:
-        if self.checkpoint is None or find_full_disk(self.folders):
-            return
-        if await self.checkpoint(is_requested) and is_requested:
-            await self.activities.confirm_draft(self.task.task_id)
+        return self.calls.spent or self.conversation.reported_cost.usage
 
     def write_to_home(self, name: str, text: str) -> None:
         with Directory(self.sandbox.home) as home:
             home.write(name, text.encode())
-
-    def restore_session(self, session: AgentSession) -> None:
-        with Directory(self.sandbox.home) as home:
-            home.write(session.path, session.content)
-        self.session_id = session.session_id
-        if not self.url:
-            self._reported.resume(
-                session.session_id, stored_reports(session.content, self.program.preset.events)
-            )
-
-    def read_session(self, known: Mapping[str, bytes]) -> AgentSession | None:
-        """Return the conversation with the agent's `known` files; None if there is none to store."""
-        path, content = self._session_file(self.session_id)
-        if content is None or len(content) + sum(map(len, known.values())) > MAX_SESSION_BYTES:
-            return None
-        if any(map(self.checkout.secrets.holds_secret, (content, *known.values()))):
-            return None  # not redacted instead: a model's server refuses a conversation that was altered
-        if path.endswith(".jsonl"):  # a running or killed program may be in the middle of a line
-            whole, newline, rest = content.rpartition(b"\n")
-            content = whole + newline if newline and not session_entries(rest) else content
-        files = tuple(Carried(path=name, content=text) for name, text in known.items())
-        return AgentSession(session_id=self.session_id, path=path, content=content, known=files)
-
-    def _session_file(self, session_id: str, limit: int = MAX_SESSION_BYTES + 1) -> tuple[str, bytes | None]:
-        """Return the conversation's path in the agent's home, and its content as `Directory.read` does."""
-        pattern = self.program.preset.session
-        if not session_id or not pattern:
-            return "", None
-        session_files = sorted(self.sandbox.home.glob(pattern.replace("{session}", session_id)))
-        path = str(session_files[-1].relative_to(self.sandbox.home)) if session_files else ""
-        with Directory(self.sandbox.home) as home:
-            return path, home.read(path, limit) if path else None
 
     async def _watch(self, description: str, message: str, news: Update | None) -> tuple[AgentTurn, Ended]:
         """Run the program once. With a subscription, check the budget before, and book the cost after."""
@@ -235,29 +193,16 @@ class AgentRun:
         try:
             return turn, await turn.run(stdin)
         finally:
-            self._note_session(turn.progress)
+            self.conversation.note_session(turn.progress)
             if self.program.subscription:
-                await self._book(turn.progress, time.monotonic() - began)
-
-    def _note_session(self, progress: Progress) -> None:
-        # The draft of an unfinished turn needs its conversation. Before any step, that may lack the goal.
-        if progress.step:
-            self.session_id = progress.session or self.session_id
-
-    async def _book(self, report: Progress, seconds: float) -> None:
-        session = report.session or self.session_id
-        stored: list[Progress] = []
-        if not report.cost_usd:  # it reports only tokens, or was stopped before its last event
-            content = self._session_file(session)[1] or b""
-            stored = await asyncio.to_thread(stored_reports, content, self.program.preset.events)
-        await self.calls.book(*self._reported.add(self.program.model, session, report, seconds, stored))
+                await self.conversation.book_cost(self.calls, turn.progress, time.monotonic() - began)
 
     async def _run_turn(self, description: str, message: str, news: Update | None) -> Ended:
         """Run the program until it ends by itself. If a message interrupts it, resume it with that."""
         program = self.program
         while True:
             turn, ended = await self._watch(description, message, news)
-            self.session_id = ended.progress.session or self.session_id
+            self.conversation.session_id = ended.progress.session or self.conversation.session_id
             self.summary = ended.progress.summary or self.summary
             self.answer = ended.progress.answer.strip() or self.answer
             if not self.url and (failure := failure_of(program.preset, ended)):
@@ -279,28 +224,37 @@ class AgentRun:
             self._was_nudged = turn.was_nudged
             message = turn.pending
 
+    def _prompt(self, description: str, message: str, *, can_resume: bool) -> tuple[str, str]:
+        """Return the standing instructions and the message of a turn, and add them to the transcript."""
+        if not can_resume:
+            self.inbox.taken = 0
+            if not message.startswith(description):
+                message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
+        message = paragraphs(message, self.refusals.take(), self.inbox.take(is_resumed=can_resume))
+        instructions = paragraphs(self.instructions, self.rules)
+        goal = self.task.goal
+        is_command = _SLASH_COMMAND.match(goal) and description.startswith(goal)
+        if can_resume:
+            whole = message
+        elif is_command:
+            whole = paragraphs(description, instructions) + message.removeprefix(description)
+        else:
+            whole = paragraphs(self.instructions, description, self.rules) + message.removeprefix(description)
+        self.record(EntryKind.PROMPT, whole)
+        if self.program.preset.instructions is None:
+            return instructions, whole
+        if not is_command:
+            return instructions, message
+        # All text after a command would become its arguments, so it goes into the instructions.
+        if can_resume:
+            return paragraphs(instructions, description.removeprefix(goal).strip()), message
+        return paragraphs(instructions, message.removeprefix(goal).strip()), goal
+
     async def _start(self, description: str, message: str, news: Update | None) -> tuple[AgentTurn, bytes]:
         """Start the program. Return its turn and its first input."""
         program = self.program
-        can_resume = bool(self.session_id and program.preset.resume)
-        if not can_resume and not message.startswith(description):
-            message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
-        if not can_resume:
-            self.inbox.taken = 0
-        message = "\n\n".join(
-            filter(None, (message, self.refusals.take(), self.inbox.take(is_resumed=can_resume)))
-        )
-        instructions, goal = paragraphs(self.instructions, self.rules), self.task.goal
-        is_command = _SLASH_COMMAND.match(goal) and description.startswith(goal)
-        parts = (description, instructions) if is_command else (self.instructions, description, self.rules)
-        whole = f"{paragraphs(*parts)}{message.removeprefix(description)}"
-        self.record(EntryKind.PROMPT, message if can_resume else whole)
-        if program.preset.instructions is None:
-            message = message if can_resume else whole
-        elif is_command:
-            # All text after a command would become its arguments.
-            rest = (description if can_resume else message).removeprefix(goal).strip()
-            instructions, message = paragraphs(instructions, rest), message if can_resume else goal
+        resumed_session = self.conversation.session_id if program.preset.resume else ""
+        instructions, message = self._prompt(description, message, can_resume=bool(resumed_session))
         self.calls.recent_requests.clear()
         start = start_of(
             program.preset,
@@ -308,7 +262,7 @@ class AgentRun:
                 url=self.url,
                 key=PLACEHOLDER_KEY,
                 model=program.model.model,
-                session=self.session_id if can_resume else "",
+                session=resumed_session,
                 message=message.replace("\0", ""),  # a check may print it, and no argument can hold it
             ),
             install_instructions(program.preset, instructions, self.sandbox, self.task.directory),
@@ -333,7 +287,7 @@ class AgentRun:
             inbox=self.inbox,
             record=self.record,
             check_loop=self._check_loop,
-            is_awaited=self._is_draft_requested,
+            is_awaited=self.reporter.is_draft_requested,
         )
         return turn, start.stdin
 
@@ -348,8 +302,7 @@ class AgentRun:
 
         def check() -> str:
             if self.program.subscription:  # its requests don't pass the proxy
-                _, tail = self._session_file(self.session_id, -SESSION_TAIL_BYTES)
-                requests.append(session_entries(tail or b""))
+                requests.append(session_entries(self.conversation.tail()))
             uses = next(filter(None, map(tool_uses_in, reversed(requests))), None)
             return self._loops.check(uses, self.program.preset.title) if uses else ""
 
@@ -363,24 +316,15 @@ class AgentRun:
         """
         if self.calls.failure is not None:
             raise self.calls.failure
-        self._note_session(progress)
+        self.conversation.note_session(progress)
         collected = await self.checkout.collect()
         self._loops.edits = {edit.path: edit.after for edit in collected.edits}
-        spent = self.calls.spent
-        self._activity = Activity(
-            step=progress.step,
-            files=tuple(edit.path for edit in collected.edits[: messages.MAX_LISTED]),
-            cost_usd=spent.cost_usd if spent else progress.cost_usd,
-            tokens=spent.tokens_in + spent.tokens_out if spent else 0,
-            waiting=self.calls.waiting,
-            repeats=self._loops.loop.repeats if self._loops.loop else 0,
-            fault=self._fault,
-        )
-        await self.activities.write(self.task.task_id, self._activity)
+        await self.reporter.show(self._activity_of(progress, collected))
         # Before its first step, a program may not have stored the turn's message in its conversation.
         if progress.step or not self.program.preset.session:
-            await self._store_checkpoint(is_requested=await self._is_draft_requested())
-        elif not collected.edits and await self._is_draft_requested():
+            is_requested = await self.reporter.is_draft_requested()
+            await self.reporter.store_checkpoint(is_requested=is_requested)
+        elif not collected.edits and await self.reporter.is_draft_requested():
             await self.activities.confirm_draft(self.task.task_id)
         # Recorded replies match only while the agent sees the same files and messages as before.
         is_replaying = self.is_repeated and not self.calls.has_new_reply
@@ -394,10 +338,27 @@ class AgentRun:
         message = await news(collected) if news and may_update else ""
         # A refusal is no reason to interrupt a program, or to start another turn.
         refused = self.refusals.take() if self.program.preset.listens and not progress.has_ended else ""
-        return "\n\n".join(filter(None, (message, refused)))
+        return paragraphs(message, refused)
+
+    def _activity_of(self, progress: Progress, collected: Collected) -> Activity:
+        cost_usd = progress.cost_usd
+        tokens = 0
+        if spent := self.calls.spent:
+            cost_usd = spent.cost_usd
+            tokens = spent.tokens_in + spent.tokens_out
+        repeats = self._loops.loop.repeats if self._loops.loop else 0
+        return Activity(
+            step=progress.step,
+            files=tuple(edit.path for edit in collected.edits[: messages.MAX_LISTED]),
+            cost_usd=cost_usd,
+            tokens=tokens,
+            waiting=self.calls.waiting,
+            repeats=repeats,
+        )
 
 
 def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
+    """Return the error if the program itself has failed, whatever its edits are."""
     progress, title = ended.progress, preset.title
     reason = (progress.failure or _both_ends(ended.errors.strip()) or progress.step).strip()
     if progress.failure:

@@ -16,7 +16,8 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.rounds import drafts
 from codeconvoy.workers.coding.rounds.editing import EditRound
-from codeconvoy.workers.coding.turns.agent_run import MAX_SESSION_BYTES, AgentRun
+from codeconvoy.workers.coding.turns.agent_conversation import MAX_SESSION_BYTES
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.draft_parts import join_draft
@@ -68,8 +69,8 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
         checkout=SimpleNamespace(snapshot=1, secrets=SimpleNamespace(holds_secret=lambda content: "")),
         calls=none,
         activities=none,
-        session_id="s1",
     )
+    agent.conversation.session_id = "s1"
     work = Done(
         SimpleNamespace(program=program, writer=writer, redact=PATTERN_REDACTOR, checkouts=None),
         agent,

@@ -311,7 +311,7 @@ def test_only_a_conversation_confirms_merges_and_not_for_ever(tmp_path, session,
     agent = Agent(tmp_path)
     agent.task = replace(agent.task, work=replace(agent.task.work, confirmations=(0,) * confirmed))
     editing = agent.begin(lambda root: (root / "b.py").write_text("x = 2\n"))
-    editing.run.session_id = session
+    editing.run.conversation.session_id = session
     assert asyncio.run(editing.complete(None)).confirms_merges is confirms
 
 
@@ -331,7 +331,7 @@ def test_a_merge_is_still_to_be_read_after_its_confirmation_was_stopped(tmp_path
     agent.world.edit({"b.py": source % b", formal=False"})
     agent.task = replace(agent.task, work=replace(agent.task.work, confirmations=(1,)))
     editing = agent.begin(print)
-    asyncio.run(editing._resume(agent.former))
+    asyncio.run(editing._opening.resume(agent.former))
     editing.tools.redact, editing.tools.writer = str, SimpleNamespace(record=lambda *_: agent.former.proposal)
     assert "Read `greet` in b.py again" in asyncio.run(editing.collect_draft()).objection
 
@@ -347,5 +347,7 @@ def test_a_checkout_is_not_updated_under_an_agent_that_gets_no_more_messages(tmp
     editing = agent.begin(lambda root: None)
     editing.run.calls = SimpleNamespace(failure=None, spent=None, waiting=None)
     agent.world.edit({"b.py": b"x = 2\n"})
-    asyncio.run(editing.run._pending_messages(editing._follow_workspace, Progress(has_ended=has_ended)))
+    asyncio.run(
+        editing.run._pending_messages(editing._updates.follow_workspace, Progress(has_ended=has_ended))
+    )
     assert editing.checkout.snapshot == (0 if has_ended else 1)

@@ -1,0 +1,100 @@
+"""Brings the changes of others into the checkout of a running agent, and tells the agent about them."""
+
+import logging
+from collections.abc import Mapping, Sequence
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job_spec import OnMove
+from codeconvoy.schemas.named_checks import shell_line
+from codeconvoy.workers.coding.rounds.agent_setup import Tools
+from codeconvoy.workers.coding.rounds.others_work import change_title
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+logger = logging.getLogger(__name__)
+
+
+class CheckoutUpdates:
+    """Keeps one agent's checkout at the head of its workspace."""
+
+    def __init__(self, tools: Tools, run: AgentRun) -> None:
+        self._tools = tools
+        self._task = run.task
+        self._checkout = run.checkout
+        self._unreachable = 0
+        """The last snapshot to which the checkout could not be moved."""
+        self._arrived: list[Change] = []
+        """The changes that were brought into the checkout."""
+        self._searched: dict[str, int] = {}
+        """The files that were updated without a message, with the snapshot in which a search read them."""
+        self._knows_red_head = False
+
+    async def follow_workspace(self, collected: Collected) -> str:
+        """Update the running agent's checkout. Return a message if files that it knows have changed."""
+        if self._task.on_move is OnMove.IGNORE:
+            return ""
+        try:
+            return (
+                await self._move(collected)
+                or self._edits_outdated(collected)
+                or await self.red_head_message()
+            )
+        except Unavailable:  # the next call finds the same changes
+            return ""
+
+    async def red_head_message(self) -> str:
+        """Return a message, once, if the gate has found the workspace red."""
+        if self._knows_red_head or not self._task.terms.is_gated:
+            return ""
+        view = await self._tools.workspaces.view(self._task.workspace)
+        if view is None or view.gate.red is None:
+            return ""
+        self._knows_red_head = True
+        return messages.red_head_message(
+            shell_line(view.base.check), view.gate.red_output, view.gate.red_cause
+        )
+
+    async def _move(self, collected: Collected) -> str:
+        workspace, snapshot = self._task.workspace, self._checkout.snapshot
+        changes = await self._tools.workspaces.changes(workspace, snapshot)
+        if not changes or changes[-1].number == self._unreachable:
+            return ""
+        try:
+            moved = await self._checkout.move_to(changes[-1].number)
+        except Unavailable:
+            raise
+        except Exception:
+            # An update only saves a merge. It must not cost the work of an agent that has no part in it.
+            logger.exception("the checkout of task %s stays at snapshot %d", self._task.task_id, snapshot)
+            self._unreachable = changes[-1].number
+            return ""
+        known = dict.fromkeys((*collected.reads, *(edit.path for edit in collected.edits)), snapshot)
+        arrived = [change for change in changes if change.number <= moved.snapshot]
+        for path in collected.searched.intersection(moved.updated):
+            self._searched.setdefault(path, snapshot)
+        self._arrived += arrived
+        changed = changed_since(known, arrived)
+        return messages.moved_message(changed) if changed else ""
+
+    def _edits_outdated(self, collected: Collected) -> str:
+        """Return a message if the agent edits a file whose older version a search may have shown it."""
+        known = {
+            edit.path: self._searched.pop(edit.path)
+            for edit in collected.edits
+            if edit.path in self._searched
+        }
+        changed = changed_since(known, self._arrived) if known else {}
+        return messages.moved_message(changed) if changed else ""
+
+
+def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> OtherChanges:
+    """Return the changes of files since the snapshot in which each is known, with those files."""
+    changed = {}
+    for change in changes:
+        paths = [path for path, _, _ in change.files if path in known and change.number > known[path]]
+        if paths:
+            changed[change.number] = OtherChange(change_title(change), paths)
+    return changed

@@ -1,0 +1,151 @@
+"""Opens a round of edits: restores what its draft has stored, and writes the agent's first message."""
+
+from collections.abc import Collection
+
+from codeconvoy.schemas.events import Consistency
+from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.coding.rounds.agent_setup import Tools
+from codeconvoy.workers.coding.rounds.checkout_updates import changed_since
+from codeconvoy.workers.coding.rounds.others_work import change_title
+from codeconvoy.workers.coding.rounds.round_state import RoundState
+from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.example_message import example_message
+from codeconvoy.workers.coding.wording.first_message import (
+    OTHER_GOALS_FILE,
+    first_message,
+    other_goals_note,
+    paragraphs,
+    standing_rules,
+)
+from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
+from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
+from codeconvoy.workers.runtime.projection.task_records import task_ids
+from codeconvoy.workers.tasks.checks.finder.examples import read_example
+
+
+class RoundOpening:
+    """Brings an agent up to date before its first turn."""
+
+    def __init__(self, tools: Tools, state: RoundState) -> None:
+        self._tools = tools
+        self._state = state
+        self._run = state.run
+        self._task = state.run.task
+        self._checkout = state.run.checkout
+
+    async def describe_task(self) -> str:
+        """Give the agent its standing rules, and return the description of its whole task."""
+        run = self._run
+        run.rules = standing_rules(self._state.may_ask)
+        calls_model = run.program.preset.calls_model
+        if not calls_model:  # a script would take another goal in its message for its own
+            run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))
+        description = first_message(self._task, self._state.work, run.briefing, quotes_others=calls_model)
+        example = self._state.work.example
+        if example is None:
+            return description
+        diffs = await read_example(self._tools.checkouts.files, example)
+        return paragraphs(description, example_message(example, diffs))
+
+    async def start(self, description: str) -> str:
+        """Return the first message of a round that has no draft."""
+        landed = await self._landed_since(self._state.others.began)
+        return paragraphs(
+            description, messages.start_over_message(self._task), messages.changes_message(landed)
+        )
+
+    async def resume(self, stored: StoredResult) -> str:
+        """Restore the conversation of an earlier round, and return the next message for the agent."""
+        draft = stored.proposal.payload
+        if stored.session is not None:
+            self._run.conversation.restore(stored.session)
+        self._state.unseen.continue_draft(stored)
+        changed: OtherChanges = {}
+        drafted: tuple[Edit, ...] = ()
+        if isinstance(draft, Proposed):
+            changed = await self._recall(stored, draft)
+            drafted = draft.edits
+        resolve, conflicting = await self._state.others.explain_conflicts(self._run.conflicts, drafted)
+        if not self._state.work.feedback or self._has_seen_feedback(stored):
+            request = messages.FOLLOW_UP if self._run.inbox.unread else messages.INTERRUPTED
+        elif self._state.work.was_overtaken:
+            request = "" if resolve else messages.OVERTAKEN
+        else:
+            request = messages.again_message(self._task)
+            if self._task.terms.is_gated and isinstance(draft, Proposed):
+                landed = await self._landed_since(draft.snapshot)
+                changed = {**landed, **changed}
+        if resolve:
+            changed = self._beside_conflicts(changed, conflicting, {edit.path for edit in drafted})
+        # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
+        self._state.objection = paragraphs(
+            messages.confirm_message(self._checkout.to_confirm), stored.objection
+        )
+        lost = messages.lost_message(stored.left_out)
+        return paragraphs(request, resolve, stored.objection, lost, messages.changes_message(changed))
+
+    async def _recall(self, stored: StoredResult, draft: Proposed) -> OtherChanges:
+        """Count the files that a draft relies on as read. Return the changes in them since."""
+        known = dict.fromkeys((*draft.reads, *(edit.path for edit in draft.edits)), draft.snapshot)
+        known |= {read.path: read.snapshot for read in draft.earlier}
+        since = min(known.values(), default=draft.snapshot)
+        changes = await self._tools.workspaces.changes(self._task.workspace, since, self._checkout.snapshot)
+        self._state.others.resume(stored, draft, has_landed=has_landed(stored.proposal, changes))
+        drafted = {(edit.path, edit.result) for edit in draft.edits}
+        own = task_ids(self._task)
+        self._continue_draft(draft, has_commit=any(change.task_id in own for change in changes))
+        for change in changes:
+            if change.task_id in own:  # it has not seen what its edits were merged with
+                same = [path for path, _, after in change.files if (path, after) in drafted]
+                known |= {path: max(change.number, known[path]) for path in same}
+        self._checkout.recall_reads(known)
+        return changed_since(known, [change for change in changes if change.task_id not in own])
+
+    def _continue_draft(self, draft: Proposed, *, has_commit: bool) -> None:
+        """Take over a draft's answer and, unless a new commit begins, its commit message and notes."""
+        inbox = self._run.inbox
+        if isinstance(draft.result, Worked):
+            inbox.taken = draft.result.delivered
+            inbox.delivered = draft.result.delivered
+            if draft.edits and not inbox.unread:
+                self._run.answer = draft.result.summary
+        has_follow_up = any(message.is_follow_up for message in inbox.unread)
+        if not (has_commit or has_follow_up):
+            self._state.earlier_message = draft.message
+            self._state.weakening.continue_draft(draft)
+            if draft.terms.may_be_slow:
+                self._state.check.may_be_slow = True
+        elif inbox.unread:  # the goal is the subject of a commit already
+            self._state.goal = inbox.unread[0].text
+
+    def _has_seen_feedback(self, stored: StoredResult) -> bool:
+        """Return whether a conversation is stored that is from this round, or ends with a question."""
+        if stored.session is None:
+            return False
+        if any(message.question for message in self._run.inbox.unread):
+            return True
+        return stored.proposal.task_id == self._task.task_id and stored.proposal.round == self._task.round
+
+    async def _landed_since(self, snapshot: int) -> OtherChanges:
+        """Return all changes since a snapshot: a file that the agent never read may break the check."""
+        changes = await self._tools.workspaces.changes(
+            self._task.workspace, snapshot, self._checkout.snapshot
+        )
+        own = task_ids(self._task)
+        return {
+            change.number: OtherChange(change_title(change), [file.path for file in change.files])
+            for change in changes
+            if change.task_id not in own
+        }
+
+    def _beside_conflicts(
+        self, changed: OtherChanges, conflicting: OtherChanges, edited: Collection[str]
+    ) -> OtherChanges:
+        """Join both lists. A file without a conflict is named only if it must be read again to land."""
+        is_strong = self._task.terms.consistency is Consistency.STRONG
+        joined = {}
+        for number, change in {**changed, **conflicting}.items():
+            paths = changed[number].paths if is_strong and number in changed else ()
+            joined[number] = change._replace(paths=[path for path in paths if path not in edited])
+        return joined

@@ -1,0 +1,71 @@
+"""Turns an agent's edits into a proposal, with its commit message, reply and notes."""
+
+import asyncio
+
+import msgspec
+
+from codeconvoy.schemas.merge_rules import MAX_CONFIRMATIONS
+from codeconvoy.schemas.proposals import IN_GIT, Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.agents.contract import Edits
+from codeconvoy.workers.coding.rounds.agent_setup import Tools
+from codeconvoy.workers.coding.rounds.commit_message import commit_message
+from codeconvoy.workers.coding.rounds.others_work import Reconciled
+from codeconvoy.workers.coding.rounds.round_state import RoundState
+from codeconvoy.workers.isolation.snapshots.update import FileChange
+from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of
+
+
+class RoundProposer:
+    """Builds the proposal of a round, and those of its drafts."""
+
+    def __init__(self, tools: Tools, state: RoundState) -> None:
+        self._tools = tools
+        self._state = state
+        self._run = state.run
+        self._task = state.run.task
+        self._checkout = state.run.checkout
+
+    async def propose(self, reconciled: Reconciled) -> Proposed:
+        collected = reconciled.collected
+        own = self._checkout.commits.messages
+        message = commit_message(
+            self._state.goal, own, self._state.earlier_message, self._state.given_message
+        )
+        reply = self._run.answer
+        if not reply and not collected.edits:
+            reply = self._run.summary
+        to_reviewers = ""
+        if self._state.work.feedback:
+            to_reviewers = self._run.summary or self._run.answer
+        result = Worked(summary=reply, delivered=self._run.inbox.delivered, reply=to_reviewers)
+        result = await asyncio.to_thread(self._state.unseen.add_to, result, collected)
+        answer = Edits((), "", self._run.usage, message, reply)
+        edits = [
+            edit_of(self._task, change, await self._offset_of_base(change)) for change in collected.edits
+        ]
+        proposed = proposal_of(
+            self._task, answer, result, self._tools.agent_id, collected.snapshot, edits, collected.reads
+        )
+        proposed = await self._state.weakening.add_to(
+            proposed, collected.edits, self._state.check.commands.setup
+        )
+        terms = msgspec.structs.replace(proposed.terms, may_be_slow=self._state.check.may_be_slow)
+        proposed = msgspec.structs.replace(proposed, terms=terms, confirms_merges=self._confirms_merges)
+        return self._state.others.record(proposed, reconciled)
+
+    @property
+    def _confirms_merges(self) -> bool:
+        """Whether the agent can read a merge in its conversation. Without one it would have to start anew."""
+        program = self._run.program
+        has_conversation = (
+            bool(self._run.conversation.session_id and program.preset.resume) and not program.starts_over
+        )
+        return has_conversation and len(self._state.work.confirmations) < MAX_CONFIRMATIONS
+
+    async def _offset_of_base(self, change: FileChange) -> int:
+        versions = await self._tools.workspaces.versions(self._task.workspace, change.path)
+        for version in reversed(versions):
+            if version.entry == change.before:
+                return version.offset
+        return IN_GIT

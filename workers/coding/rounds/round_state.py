@@ -1,0 +1,38 @@
+"""The state that the steps of a round of edits share."""
+
+from codeconvoy.schemas.messages import MAX_QUESTIONS
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.coding.rounds.others_work import OthersWork
+from codeconvoy.workers.coding.rounds.unseen_files import UnseenFiles
+from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+
+READ_SECONDS = (0.5, 10.0)
+"""The first and the longest pause before an unavailable workspace is read again."""
+
+
+class RoundState:
+    """What one step of a round finds out, and a later step needs."""
+
+    def __init__(self, run: AgentRun, work: EditWork, check: AgentCheck, others: OthersWork) -> None:
+        self.run = run
+        self.work = work
+        self.check = check
+        self.others = others
+        self.weakening = WeakeningNotes(run)
+        self.unseen = UnseenFiles(run.checkout)
+        self.objection = ""
+        """The message about the last fault that was found in the edits."""
+        self.earlier_message = ""
+        """The commit message of the continued draft."""
+        self.given_message = ""
+        """The last commit message that the agent has ended a turn with."""
+        follow_ups = (message.text for message in reversed(run.task.messages) if message.is_follow_up)
+        self.goal = next(follow_ups, run.task.goal)
+        """The commit message if the agent provides none."""
+
+    @property
+    def may_ask(self) -> bool:
+        """Whether the agent may ask its user another question."""
+        return self.work.questions < MAX_QUESTIONS

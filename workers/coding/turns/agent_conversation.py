@@ -1,0 +1,87 @@
+"""A coding agent's conversation, which its program keeps as a file in the sandbox's home."""
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from codeconvoy.schemas.proposals import AgentSession, Carried
+from codeconvoy.workers.coding.programs.printed_events import Progress, stored_reports
+from codeconvoy.workers.coding.programs.program import AgentProgram
+from codeconvoy.workers.coding.turns.loops import session_entries
+from codeconvoy.workers.coding.turns.reported_cost import ReportedCost
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+
+MAX_SESSION_BYTES = 32_000_000
+"""The maximum size of a stored conversation. After a longer one, the next round starts anew."""
+SESSION_TAIL_BYTES = 1_000_000
+"""This many bytes at the end of a conversation are searched for a loop."""
+
+
+@dataclass(slots=True)
+class AgentConversation:
+    """Restores and reads the conversation of one agent."""
+
+    program: AgentProgram
+    sandbox: Sandbox
+    checkout: Checkout
+    has_proxy: bool
+    """Whether the model proxy counts the cost. If not, the program's own reports are used."""
+    session_id: str = ""
+    reported_cost: ReportedCost = field(default_factory=ReportedCost)
+
+    def restore(self, session: AgentSession) -> None:
+        with Directory(self.sandbox.home) as home:
+            home.write(session.path, session.content)
+        self.session_id = session.session_id
+        if not self.has_proxy:
+            self.reported_cost.resume(
+                session.session_id, stored_reports(session.content, self.program.preset.events)
+            )
+
+    def note_session(self, progress: Progress) -> None:
+        # The draft of an unfinished turn needs its conversation. Before any step, that may lack the goal.
+        if progress.step:
+            self.session_id = progress.session or self.session_id
+
+    def read(self, known: Mapping[str, bytes]) -> AgentSession | None:
+        """Return the conversation with the agent's `known` files; None if there is none to store."""
+        path, content = self._session_file(self.session_id)
+        if content is None or len(content) + sum(map(len, known.values())) > MAX_SESSION_BYTES:
+            return None
+        if any(map(self.checkout.secrets.holds_secret, (content, *known.values()))):
+            return None  # not redacted instead: a model's server refuses a conversation that was altered
+        if path.endswith(".jsonl"):  # a running or killed program may be in the middle of a line
+            whole, newline, rest = content.rpartition(b"\n")
+            if newline and not session_entries(rest):
+                content = whole + newline
+        files = tuple(Carried(path=name, content=text) for name, text in known.items())
+        return AgentSession(session_id=self.session_id, path=path, content=content, known=files)
+
+    def tail(self) -> bytes:
+        """Return the end of the conversation; empty if there is none."""
+        _, content = self._session_file(self.session_id, -SESSION_TAIL_BYTES)
+        return content or b""
+
+    async def book_cost(self, calls: AgentCalls, report: Progress, seconds: float) -> None:
+        """Book the cost that the program reports for a turn whose calls have not passed the proxy."""
+        session = report.session or self.session_id
+        stored: list[Progress] = []
+        if not report.cost_usd:  # it reports only tokens, or was stopped before its last event
+            content = self._session_file(session)[1] or b""
+            stored = await asyncio.to_thread(stored_reports, content, self.program.preset.events)
+        await calls.book(*self.reported_cost.add(self.program.model, session, report, seconds, stored))
+
+    def _session_file(self, session_id: str, limit: int = MAX_SESSION_BYTES + 1) -> tuple[str, bytes | None]:
+        """Return the conversation's path in the agent's home, and its content as `Directory.read` does."""
+        pattern = self.program.preset.session
+        if not session_id or not pattern:
+            return "", None
+        session_files = sorted(self.sandbox.home.glob(pattern.replace("{session}", session_id)))
+        if not session_files:
+            return "", None
+        path = str(session_files[-1].relative_to(self.sandbox.home))
+        with Directory(self.sandbox.home) as home:
+            return path, home.read(path, limit)

@@ -11,7 +11,7 @@ from codeconvoy.workers.tasks.checks.commands.causes import digest_of, find_fail
 from codeconvoy.workers.tasks.checks.commands.junit import JunitReport
 
 OUTPUT_CHARS = 8_000
-"""The length of the end of a command's output that is kept."""
+"""This many characters at the end of a command's output are kept."""
 
 
 class Prerequisite(StrEnum):
@@ -22,9 +22,49 @@ class Prerequisite(StrEnum):
     SERVICE = "service"
 
 
+@dataclass(frozen=True, kw_only=True)
+class _Conditions:
+    """The conditions under which a command has run."""
+
+    is_sandboxed: bool = False
+    """The command was isolated from the machine."""
+    unset_limits: tuple[str, ...] = ()
+    """The limits that could not be enforced: `files`, `memory`, `processes`."""
+    is_fresh: bool = False
+    """The run has reused nothing but downloads."""
+    has_build_cache: bool = False
+    """The command has started with what an earlier run had built."""
+    has_prepared: bool = False
+    """`prepare` has run for it."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class _History:
+    """What earlier runs contribute to an outcome."""
+
+    is_remembered: bool = False
+    """No command was run: each has passed before."""
+    has_older_pass: bool = False
+    """At least one command was not run again."""
+    earlier_failure: str = ""
+    """Why this command, which has now passed, once failed on the same files. If set, it is flaky."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Times:
+    """How long a command has taken."""
+
+    seconds: float = 0.0
+    """The time of the slowest command, including those that were not run again."""
+    durations: dict[str, float] = field(default_factory=dict)
+    """The time of each command of a check that has run, by its name."""
+    last_output_seconds: float = 0.0
+    """The time from the command's start to its last output."""
+
+
 @dataclass(frozen=True)
-class CommandOutcome:
-    """How a command has ended."""
+class CommandOutcome(_Conditions, _History, _Times):
+    """How a command has ended. Its parts are base classes, because a pass is stored as one flat object."""
 
     status: CheckOutcome
     output: str = ""
@@ -42,34 +82,13 @@ class CommandOutcome:
     excerpt: str = ""
     """The start and the end of a failed command's output, in which its cause is searched."""
     tests_passed: int = 0
-    """The number that unittest and pytest have reported; also 0 if neither ran."""
+    """The number of passed tests that unittest or pytest has reported; 0 if neither ran."""
     is_overruled: bool = False
     """The command has exited with 0, and fails only because of its reports."""
-    is_sandboxed: bool = False
-    unset_limits: tuple[str, ...] = ()
-    """The limits that could not be enforced: `files`, `memory`, `processes`."""
-    seconds: float = 0.0
-    """The time of the slowest command, including those that were not run again."""
-    durations: dict[str, float] = field(default_factory=dict)
-    """The time of each command of a check that has run, by its name."""
-    is_remembered: bool = False
-    """No command was run: each has passed before."""
-    has_older_pass: bool = False
-    """At least one command was not run again."""
-    is_fresh: bool = False
-    """The run has reused nothing but downloads."""
-    has_build_cache: bool = False
-    """The command has started with what an earlier run had built."""
-    has_prepared: bool = False
-    """`prepare` has run for it."""
     may_be_outage: bool = False
     """`prepare` has used the network and failed. No wording shows whether the files are at fault."""
-    earlier_failure: str = ""
-    """The cause with which a command that has passed has failed on the same files before, so it is flaky."""
     failed_commands: frozenset[str] = frozenset()
-    """The names of those that have failed, if the check has several."""
-    last_output_seconds: float = 0.0
-    """The time from the command's start to its last output."""
+    """The names of the failed commands, if the check has several."""
 
     @classmethod
     def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:

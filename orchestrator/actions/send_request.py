@@ -38,9 +38,11 @@ async def request(
         answer = await _answer(reader, answers, end, key, seconds)
     finally:
         await reader.close()
-    if answer is not None and not answer.job_id:
+    if answer is None:
+        return None
+    if not answer.job_id:
         raise BadInput(answer.field, answer.reason, answer.remedy)
-    return answer.job_id if answer else None
+    return answer.job_id
 
 
 async def _answer(

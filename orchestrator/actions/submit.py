@@ -72,13 +72,23 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     source = open_source(spec.repository, spec.ref, cache)
     check_free(source, spec.branch or f"convoy/{spec.workspace}")
     selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
-    is_listed = not (spec.planner or spec.until or spec.retry.is_update)
-    tasks = _tasks(spec, selection, source.commit) if is_listed else ()
-    if is_listed and (error := unplannable(tasks)) is not None:
-        raise error
     files = tuple(file.path for file in selection.files)
+    tasks: tuple[TaskSpec, ...] = ()
+    are_tasks_known = not (spec.planner or spec.until or spec.retry.is_update)
+    if are_tasks_known:
+        imported = Imported(commit=source.commit, files=files, absent=tuple(selection.absent))
+        tasks = planned_tasks(spec, imported)
+        error = unplannable(tasks)
+        if error is not None:
+            raise error
     return Preview(
-        spec, source.commit, files, selection.absent, selection.skipped, tasks, bool(job.workspace)
+        spec=spec,
+        commit=source.commit,
+        files=files,
+        absent=selection.absent,
+        skipped=selection.skipped,
+        tasks=tasks,
+        names_workspace=bool(job.workspace),
     )
 
 
@@ -90,9 +100,12 @@ def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Sele
         raise BadInput(field_of(spec, error.field), error.reason, error.remedy) from error
 
 
-def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, ...]:
-    files = tuple(file.path for file in selection.files)
-    return planned_tasks(spec, Imported(commit=commit, files=files, absent=tuple(selection.absent)))
+def _submission_key(spec: JobSpec, given: str) -> str:
+    """Return the key of a submission. All submissions with the same key start one job."""
+    if spec.retry.job:
+        # If two users retry a job at the same moment, its work is still paid for once.
+        return f"retry-{spec.retry.job}"
+    return spec.retry.follow_up or given or uuid.uuid4().hex
 
 
 async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key: str = "") -> str:
@@ -106,9 +119,9 @@ async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key:
         Unavailable: the broker can't be reached, or no orchestrator has read the submission.
         TooLarge: the job does not fit a record.
     """
-    # If two users retry a job at the same moment, its work is still paid for once.
-    key = f"retry-{spec.retry.job}" if spec.retry.job else spec.retry.follow_up or key or uuid.uuid4().hex
-    job_id, seconds = ids.job_id(key.encode(), 0, 0), START_SECONDS if is_starting else ANSWER_SECONDS
+    key = _submission_key(spec, key)
+    job_id = ids.job_id(key.encode(), 0, 0)
+    seconds = START_SECONDS if is_starting else ANSWER_SECONDS
     accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds)
     if accepted is None and not await _is_known(fleet, job_id):
         reason = f"no answer within {seconds:.0f} s"

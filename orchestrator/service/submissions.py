@@ -49,6 +49,7 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
 
 
 def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) -> JobFact:
+    """Return a job's first fact. Its flags switch on rules that the logs of older jobs are folded without."""
     submitted = JobSubmitted(
         spec=spec,
         submission=submission,
@@ -124,6 +125,7 @@ class Submissions(FoldConsumer[int]):
         return state + 1, (Outgoing(self._topics.submission_answers, record.key, answer),)
 
     def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
+        """Return the record that passes a job or a command on to the job's log."""
         if len(submission.key) > MAX_KEY_BYTES:
             reason = f"it has {len(submission.key):,} bytes, more than {MAX_KEY_BYTES:,}"
             raise BadInput("key", reason, "Use a shorter one")
@@ -133,7 +135,8 @@ class Submissions(FoldConsumer[int]):
             command = read_command(fields)
             job_id, action = command.job_id, action_of(command)
             digest = ids.sha256(msgspec.json.encode(action))[:16]
-            fact = _fact(job_id, CommandSubmitted(submission=submission, action=action, digest=digest), now)
+            submitted = CommandSubmitted(submission=submission, action=action, digest=digest)
+            fact = _fact(job_id, submitted, now)
         else:
             job_id = ids.job_id(submission.key, submission.partition, submission.offset)
             spec = read_job(value, self._roles)
@@ -142,6 +145,5 @@ class Submissions(FoldConsumer[int]):
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact), headers)
         except Unencodable as error:
-            raise BadInput(
-                "job", f"it does not fit into a record: {error}", "Shorten or correct its texts"
-            ) from error
+            reason = f"it does not fit into a record: {error}"
+            raise BadInput("job", reason, "Shorten or correct its texts") from error

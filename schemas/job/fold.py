@@ -128,14 +128,15 @@ def _run_passes(step: Step) -> None:
 
 
 def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
+    """Pass a fact about a running job to the rule for its kind."""
     match payload:
         case TaskDispatched():
             note_running(step, timestamp)
             on_dispatched(step, payload)
         case MergeBegun():
             on_merge_begun(step, payload, timestamp)
-        case Queued() if (state := current(step, payload.task_id, payload.round)) is not None:
-            on_queued(step, state, payload)
+        case Queued():
+            _on_queued(step, payload)
         case RoundAnswered():
             on_answered(step, payload)
         case DeadlinePassed():
@@ -153,6 +154,12 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             on_close_answered(step, payload)
         case CancelRequested():
             on_cancel_requested(step, payload)
+
+
+def _on_queued(step: Step, queued: Queued) -> None:
+    state = current(step, queued.task_id, queued.round)
+    if state is not None:
+        on_queued(step, state, queued)
 
 
 def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:

@@ -67,8 +67,9 @@ from codeconvoy.schemas.workspace.state import (
 )
 
 MAX_OVERTAKEN = 5
+"""A strategy fails once other changes have overtaken this many of its merges in a row."""
 MAX_MERGES = 20
-"""Tries to merge in one round, after which a proposal that returns from the queue is not merged again."""
+"""After this many merges in one round, a proposal that returns from the queue is not merged again."""
 MAX_CHECK_OUTPUT_CHARS = 10_000
 IN_WORKERS = frozenset(
     {Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.SEMANTIC, Strategy.LAST_WRITER_WINS}
@@ -275,6 +276,7 @@ def _on_proposed(
 def _question(
     workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed
 ) -> tuple[Workspace, Verdict]:
+    """Send back a proposal whose author has to explain why it weakens tests or silences a finder."""
     names = first_names([finding.name for finding in proposed.weakened], 5)
     reason = f"the check failed, and the change now weakens {names}"
     if silenced := silenced_names(proposed):
@@ -344,13 +346,13 @@ def _accept(
     if must_hold(workspace, proposed):
         return _hold(workspace, record, known, offset)
     is_gated = proposed.terms.is_gated and _has_gate(workspace) and not proposed.commit
-    if proposed.needs_check and (
-        not is_gated or (proposed.stamp and proposed.stamp.basis is Basis.UNCHECKED)
-    ):
-        raise BadInput(
-            "merge", "it is only safe after a check, and none can judge it", "Resolve the conflict"
-        )
-    if not is_gated or proposed.stamp is not None or not (changed := _changed(workspace, proposed)):
+    is_stamped_unchecked = proposed.stamp is not None and proposed.stamp.basis is Basis.UNCHECKED
+    if proposed.needs_check and (not is_gated or is_stamped_unchecked):
+        reason = "it is only safe after a check, and none can judge it"
+        raise BadInput("merge", reason, "Resolve the conflict")
+    must_pass_gate = is_gated and proposed.stamp is None
+    changed = _changed(workspace, proposed) if must_pass_gate else ()
+    if not changed:  # the gate has nothing to check
         return _land(workspace, record, known, proposed, offset)
     _update_names(MapBuilder(workspace.names), changed, is_in_git=False)
     if known.queued != NOT_QUEUED:  # the gate has found a conflict with an earlier head
@@ -376,28 +378,34 @@ def _land(
         BadInput: the name of a new file is taken.
     """
     changed = _changed(workspace, proposed)
-    number = workspace.changes + bool(changed)
+    number = workspace.changes + 1 if changed else workspace.changes
     names, files = MapBuilder(workspace.names), MapBuilder(workspace.files)
     _update_names(names, changed, is_in_git=bool(proposed.commit))
     for path, before, after in changed:
-        same = before is not None and after is not None and before.blob == after.blob
-        was = files.get(path) or NO_FILE
-        versions = was.versions + (was != NO_FILE)
-        held_at = was.offset if same else IN_GIT
+        has_same_content = before is not None and after is not None and before.blob == after.blob
+        previous = files.get(path) or NO_FILE
+        versions = previous.versions
+        if previous != NO_FILE:
+            versions += 1
+        held_at = previous.offset if has_same_content else IN_GIT
         files.put(path, File(entry=after, change=number, offset=held_at, versions=versions))
     for path, blob, held_at in _contents(proposed, offset):
         file = files.get(path)
         if file is not None and file.offset == IN_GIT and file.entry is not None and file.entry.blob == blob:
             files.put(path, msgspec.structs.replace(file, offset=held_at))
+    gate_state = workspace.gate
+    if proposed.stamp:
+        gate_state = gate.after_landing(gate_state, proposed.stamp, number)
     landed = msgspec.structs.replace(
         workspace,
         changes=number,
         names=names.frozen(),
         files=files.frozen(),
         published=_latest_publication(workspace, proposed),
-        gate=gate.after_landing(workspace.gate, proposed.stamp, number) if proposed.stamp else workspace.gate,
+        gate=gate_state,
     )
-    stale, weakened = _stale_reads(workspace, proposed), proposed.weakened if changed else ()
+    stale = _stale_reads(workspace, proposed)
+    weakened = proposed.weakened if changed else ()
     tests = proposed.changed_tests if changed else ()
     answer = Answer(
         kind=AnswerKind.LANDED, change=number, stale=stale, weakened=weakened, changed_tests=tests
@@ -489,9 +497,11 @@ def _merge_again(
     earlier, strategies = known.conflict, strategies_of(workspace, proposed)
     if earlier is not None and earlier.merge.number >= MAX_MERGES:
         strategies = tuple(strategy for strategy in strategies if strategy not in IN_WORKERS)
+    first_proposal = earlier.proposal if earlier else known.queued
+    last_try = earlier.merge if earlier else _NO_TRY
     conflict = Conflict(
-        proposal=earlier.proposal if earlier else known.queued,
-        merge=earlier.merge if earlier else _NO_TRY,
+        proposal=first_proposal,
+        merge=last_try,
         files=moved_files(workspace, proposed),
         next=strategies,
         terms=proposed.terms,
@@ -546,7 +556,8 @@ def strategies_of(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, .
     """
     moved = [edit.strategies for edit in proposed.edits if not _fits(workspace, proposed, edit)]
     first = next(filter(None, moved), proposed.terms.strategies)
-    return max((first, *(own or proposed.terms.strategies for own in moved)), key=_tries_before_overwriting)
+    of_each_file = [own or proposed.terms.strategies for own in moved]
+    return max((first, *of_each_file), key=_tries_before_overwriting)
 
 
 def _tries_before_overwriting(strategies: tuple[Strategy, ...]) -> int:
@@ -629,10 +640,12 @@ def _start_merge(
 def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Verdict]:
     """Add the next part of the base tree. A repeated part is ignored."""
     base, left = workspace.base, opened.parts - opened.part
-    is_next = opened.part == 0 if base is None else base.commit == opened.commit and base.missing == left
-    if not is_next or left <= 0:
-        done = base is not None and not base.missing
-        return workspace, Verdict(_answer(workspace, AnswerKind.LANDED, "") if done else None, is_repeat=True)
+    is_first = base is None and opened.part == 0
+    is_next = base is not None and base.commit == opened.commit and base.missing == left
+    if not (is_first or is_next) or left <= 0:
+        if base is None or base.missing:
+            return workspace, IGNORED
+        return workspace, Verdict(_answer(workspace, AnswerKind.LANDED, ""), is_repeat=True)
     names, files = MapBuilder(workspace.names), MapBuilder(workspace.files)
     for listed in opened.files:
         if (files.get(listed.path) or NO_FILE).entry is None:
@@ -653,7 +666,9 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         owner=opened.owner,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
-    return after, Verdict(None if base.missing else _answer(after, AnswerKind.LANDED, ""))
+    if base.missing:
+        return after, Verdict()
+    return after, Verdict(_answer(after, AnswerKind.LANDED, ""))
 
 
 def _adopt(workspace: Workspace, owner: str) -> Workspace:
@@ -677,9 +692,9 @@ def _close(workspace: Workspace, job_id: str, close: Close, end: JobEnd) -> tupl
         return msgspec.structs.replace(workspace, jobs=jobs), verdict
     answer = _answer(workspace, AnswerKind.CLOSED, "")
     jobs = workspace.jobs.updated({job_id: JobEnd(number=close.number, answer=answer)})
-    own = (task for task in close.tasks if task in workspace.rounds)
-    rounds = workspace.rounds.updated({t: None for t in own if workspace.round(t).job_id == job_id})
-    left = gate.dequeue(
-        workspace.gate, {entry.task_id for entry in workspace.gate.queue if entry.job_id == job_id}
-    )
+    known = (task for task in close.tasks if task in workspace.rounds)
+    forgotten = {task: None for task in known if workspace.round(task).job_id == job_id}
+    rounds = workspace.rounds.updated(forgotten)
+    queued = {entry.task_id for entry in workspace.gate.queue if entry.job_id == job_id}
+    left = gate.dequeue(workspace.gate, queued)
     return msgspec.structs.replace(workspace, jobs=jobs, rounds=rounds, gate=left), Verdict(answer)

@@ -39,7 +39,11 @@ async def run_while(
     outage = 0.0
     running.add_done_callback(lambda _: hint.set())
     try:
-        while (left := deadline + outage - (began := clock())) > 0:
+        while True:
+            began = clock()
+            left = deadline + outage - began
+            if left <= 0:
+                break
             await sleep_unless(hint, min(left, until_tick(began, LOOK_SECONDS)))
             hint.clear()
             if running.done():
@@ -86,7 +90,7 @@ async def retry_while_unavailable(
 
 
 async def run_to_end(work: Coroutine[Any, Any, None], seconds: float) -> None:
-    """Wait for a write that must not be cut off: if this is cancelled, the write still has so many seconds.
+    """Wait for a write that must not be cut off. If this is cancelled, the write gets `seconds` to finish.
 
     Its record may be on its way to the log, and the next worker of the task must find it there.
     """

@@ -70,23 +70,23 @@ from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_e
 VISIBLE_SECONDS = 10.0
 """How long a task waits until the one before it on the same file is decided."""
 MAX_REMEMBERED = 1_000
-"""Files whose last task is remembered."""
+"""The number of files whose last task is remembered."""
 MAX_UNMERGED_PATHS = 50
 MAX_DELAYS = 10_000
 """The number of rounds whose delays are remembered."""
 DELAYED_TRIES = 3
-"""Tries that find a service unavailable before the delay is reported to the job. The job gives up a
+"""A delay is reported to the job once this many tries have found a service unavailable. The job gives up a
 delayed task at its deadline, and an outage of a few seconds is no reason for that."""
 WRITE_SECONDS = 4.0
-"""A cancelled task waits so long for its result to be written: less than a worker gives its tasks to end."""
+"""How long a cancelled task waits for its result to be written. A worker gives its tasks longer to end."""
 STORE_SECONDS = (0.5, 2.0)
-"""First and longest pause before a result is stored again that the broker did not take. A task that is
-cancelled after an outage, as its partition has moved, still tries it once more."""
+"""The first and the longest pause between tries to store a result. They are short, so that a task which is
+cancelled after an outage, because its partition has moved, still gets one more try."""
 MAX_QUEUED = 32
-"""A job's proposals in the gate's queue, from which on its agents begin no new task: in a longer queue, more
-of them conflict and are done again."""
+"""A job's agents begin no new task while it has this many proposals in the gate's queue. In a longer queue,
+more proposals conflict and are done again."""
 HOLD_SECONDS = 5.0
-"""The least time for which such a task keeps its slot, so that two such jobs don't swap it without pause."""
+"""A task that is held back keeps its slot at least this long, so that two jobs don't swap it constantly."""
 _EXHAUSTED = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN)
 """Errors of resources that a machine may lack for a while: disk, files, memory, processes."""
 
@@ -182,7 +182,8 @@ class TaskHandler(Handler):
         if stored is None and not task.is_last_call:
             self._pauses.check_start(task)
             await self._wait_for_previous(record.key)
-            stored = await self._execute(task) if await self._wait_for_room(record, task) else None
+            if await self._wait_for_room(record, task):
+                stored = await self._execute(task)
         if stored is None:
             return ()
         await self._workspaces.cache_contents(stored)
@@ -224,15 +225,18 @@ class TaskHandler(Handler):
             if not await is_awaited(self._workspaces, task):
                 return False
             view = await self._workspaces.view(task.workspace)
-            queued = sum(entry.job_id == task.job_id for entry in view.gate.queue) if view else 0
-            if queued < MAX_QUEUED:
+            queue = view.gate.queue if view else ()
+            own_entries = [entry for entry in queue if entry.job_id == task.job_id]
+            if len(own_entries) < MAX_QUEUED:
                 return True
             if clock() >= gives_way_at and self._queue_reports.is_slot_wanted:
                 raise GateQueueFull
             return None
 
         with self._queue_reports.holding_back(record):
-            return await wait_for(look, task.deadline_seconds / 2) is not False
+            has_room = await wait_for(look, task.deadline_seconds / 2)
+            has_timed_out = has_room is None  # the task then starts despite the queue
+            return has_timed_out or bool(has_room)
 
     async def _report_delay(self, task: Task, reason: str) -> None:
         """Report to the task's job why it has to wait, once for each cause. Its user sees no worker's log."""
@@ -312,6 +316,10 @@ class TaskHandler(Handler):
             raise Exhausted(error.strerror or type(error).__name__) from error
         if payload is None:
             return None
+        return await self._finish(task, payload)
+
+    async def _finish(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
+        """Return the record of a task's outcome, and store it if the work was costly."""
         payload = await self._within_limits(task, payload)
         if isinstance(payload, Void | Unmerged):
             self._pauses.check_failure(task, payload.reason)
@@ -329,8 +337,10 @@ class TaskHandler(Handler):
 
     async def _within_limits(self, task: Task, payload: ProposalPayload) -> ProposalPayload:
         """Return the payload. Edits over a limit are kept as a draft, and sent back to their agent."""
-        is_edit = kind_of(task.work).is_authored
-        if not (is_edit and isinstance(payload, Proposed) and (excess := excess_of(payload))):
+        if not (kind_of(task.work).is_authored and isinstance(payload, Proposed)):
+            return payload
+        excess = excess_of(payload)
+        if not excess:
             return payload
         draft = StoredResult(proposal=self._record(task, payload), is_draft=True)
         storing = f"storing the draft of task {task.task_id}"
@@ -339,9 +349,8 @@ class TaskHandler(Handler):
         return failure(task, reason, is_retryable=True)
 
     def _failure_by(self, task: Task, error: AgentError) -> ProposalPayload:
-        payload = failure(
-            task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
-        )
+        is_over_budget = isinstance(error, OverBudget)
+        payload = failure(task, error.reason, error.retryable, is_over_budget, usage=error.usage)
         clean = partial(clean_text, redact=self._redact)
         if isinstance(error, FilesNotMerged) and isinstance(payload, Unmerged):
             paths = tuple(map(clean, error.paths[:MAX_UNMERGED_PATHS]))

@@ -28,6 +28,7 @@ from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
 from codeconvoy.workers.coding.wording.first_message import Briefing, Network
 from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
 from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
@@ -41,6 +42,7 @@ from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
@@ -54,9 +56,9 @@ from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 HOOKS_SHARE = 6
-"""A run of the hooks may take the task's time divided by this."""
+"""The time limit for a run of the hooks is the task's time limit divided by this number."""
 MAX_MEASURED = 256
-"""The jobs for which a worker remembers the durations of the check."""
+"""The number of jobs for which a worker remembers the durations of the check."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,7 +114,8 @@ class AgentRuns:
         """Set up the agent on a snapshot, by default the newest, with the edits of a draft on top."""
         tools, task, program = self.tools, self.task, self._program()
         newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
-        begun = await tools.activities.begin(task, newest if snapshot is None else snapshot)
+        wanted = newest if snapshot is None else snapshot
+        begun = await tools.activities.begin(task, wanted)
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
         check_directory(tree, task.directory)
         # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.
@@ -122,45 +125,25 @@ class AgentRuns:
         opening = sandbox_for(tree, tools.preparations.policy, self._limits(), self.commands.log, prepared)
         async with opening as project, AsyncExitStack() as stack:
             sandbox = project.sandbox
-            conflicts: Mapping[str, str] = {}
-            is_strong = task.terms.consistency is Consistency.STRONG
-            overlay = await mount_snapshot(sandbox, tree, prepared, needs_all_reads=is_strong)
-            git = SandboxedGit(sandbox)
-            if draft is None:
-                checkout = await tools.checkouts.open(
-                    task.workspace, sandbox.checkout, begun.snapshot, overlay, git
-                )
-            else:
-                checkout, conflicts = await tools.checkouts.reopen(
-                    sandbox.checkout, draft, begun.snapshot, overlay, git, task.is_confirmation
-                )
-            checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
-            if prepared is not None:
-                await checkout.add_generated(partial(prepared.install, sandbox))
-            origin = Origin.of(task)
-            scratch = await asyncio.to_thread(ScratchDirectory)
-            stack.push_async_callback(asyncio.to_thread, scratch.remove)
-            socket = scratch.path / "model"
-            report = partial(tools.writer.report_delay, task)
-            calls = await stack.enter_async_context(
-                tools.proxy.open(origin, socket, task.deadline_seconds, report)
-            )
-            forwarding = Forwarding(sandbox, program.subscription.servers if program.subscription else ())
-            stack.push_async_callback(forwarding.close)
+            checkout, conflicts = await self._open_checkout(sandbox, tree, prepared, begun.snapshot, draft)
+            socket, calls = await self._open_proxy(stack)
             subscription = program.subscription
+            servers = subscription.servers if subscription else ()
+            forwarding = Forwarding(sandbox, servers)
+            stack.push_async_callback(forwarding.close)
             url = "" if subscription else await forwarding.to_socket(socket)
             personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
             self.warnings += await sandbox.in_thread(install_managed_settings, program, sandbox)
-            variables = await (
-                forwarding.to_internet(sandbox.policy.refused)
-                if program.has_internet
-                else forwarding.to_registries()
-            )
+            if program.has_internet:
+                variables = await forwarding.to_internet(sandbox.policy.refused)
+            else:
+                variables = await forwarding.to_registries()
             stack.callback(lambda: self.warnings.extend(forwarding.failures))
             await self._start_services(project, has_edits=draft is not None)
             await stack.enter_async_context(project.services.restarting())
             for name in variables.keys() & {"no_proxy", "NO_PROXY"}:  # services are on the loopback, too
                 variables[name] = ",".join((variables[name], *task.services))
+            login = subscription.variables if subscription else {}
             run = AgentRun(
                 program=program,
                 task=task,
@@ -169,7 +152,7 @@ class AgentRuns:
                 calls=calls,
                 activities=tools.activities,
                 url=url,
-                variables={**variables, **personal, **(subscription.variables if subscription else {})},
+                variables={**variables, **personal, **login},
                 conflicts=conflicts,
                 instructions=tools.instructions,
                 briefing=await self._briefing(tree, sandbox),
@@ -185,6 +168,43 @@ class AgentRuns:
                 error.usage = run.usage
                 raise
 
+    async def _open_checkout(
+        self,
+        sandbox: Sandbox,
+        tree: SnapshotTree,
+        prepared: Prepared | None,
+        snapshot: int,
+        draft: StoredResult | None,
+    ) -> tuple[Checkout, Mapping[str, str]]:
+        """Put the files into the sandbox. Also return the files in which the draft conflicts, and why."""
+        task = self.task
+        checkouts = self.tools.checkouts
+        is_strong = task.terms.consistency is Consistency.STRONG
+        overlay = await mount_snapshot(sandbox, tree, prepared, needs_all_reads=is_strong)
+        git = SandboxedGit(sandbox)
+        conflicts: Mapping[str, str] = {}
+        if draft is None:
+            checkout = await checkouts.open(task.workspace, sandbox.checkout, snapshot, overlay, git)
+        else:
+            checkout, conflicts = await checkouts.reopen(
+                sandbox.checkout, draft, snapshot, overlay, git, task.is_confirmation
+            )
+        checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
+        if prepared is not None:
+            await checkout.add_generated(partial(prepared.install, sandbox))
+        return checkout, conflicts
+
+    async def _open_proxy(self, stack: AsyncExitStack) -> tuple[Path, AgentCalls]:
+        """Serve the agent's model calls until `stack` closes. Return the proxy's socket, and those calls."""
+        task = self.task
+        scratch = await asyncio.to_thread(ScratchDirectory)
+        stack.push_async_callback(asyncio.to_thread, scratch.remove)
+        socket = scratch.path / "model"
+        report = partial(self.tools.writer.report_delay, task)
+        proxy = self.tools.proxy.open(Origin.of(task), socket, task.deadline_seconds, report)
+        calls = await stack.enter_async_context(proxy)
+        return socket, calls
+
     async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox) -> Briefing:
         tools, task = self.tools, self.task
         network = Network.REGISTRIES if sandbox.policy.agent_downloads else Network.NONE
@@ -197,7 +217,8 @@ class AgentRuns:
         )
         view = await tools.workspaces.view(task.workspace)
         jobs = await read_jobs(tools.jobs, tools.activities, task) if tools.jobs else []
-        briefing = briefing_of(task, view.base if view else None, jobs, files, network)
+        base = view.base if view else None
+        briefing = briefing_of(task, base, jobs, files, network)
         return await tools.activities.first_briefing(task, briefing)
 
     def _program(self) -> AgentProgram:

@@ -13,11 +13,11 @@ CHECKPOINT_SECONDS = 120.0
 CHECKPOINT_SHARE = 20
 """The interval is at most the task's time divided by this."""
 WRITE_SECONDS = 20.0
-"""The agent is not watched during a write."""
+"""The time limit for writing a checkpoint. The agent is not watched meanwhile."""
 MAX_DELTAS = 100
 """The most deltas that a reader has to apply."""
 MAX_SKIPPED = 5
-"""Checkpoints that are skipped in a row because they lack a file's edits, as while those are stashed."""
+"""Up to this many checkpoints in a row are skipped if they lack a file's edits, which may be stashed."""
 
 logger = logging.getLogger(__name__)
 
@@ -31,7 +31,8 @@ class Checkpoints:
         self._due = time.monotonic() + self._seconds
         self._base: StoredResult | None = None
         """The last checkpoint, if it is known to be on the log."""
-        self._deltas = self._skipped = 0
+        self._deltas = 0
+        self._skipped = 0
         self._room = 0
         """The bytes that further deltas may take. If they outweigh their whole draft, a new one is cheap."""
 
@@ -66,7 +67,12 @@ class Checkpoints:
             await self._write(records)
         size = sum(len(record.part.content) for record in records if record.part is not None)
         self._base = draft
-        self._deltas, self._room = (0, size) if base is None else (self._deltas + 1, self._room - size)
+        if base is None:
+            self._deltas = 0
+            self._room = size
+        else:
+            self._deltas += 1
+            self._room -= size
         return True
 
 

@@ -31,7 +31,7 @@ from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_e
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
 
 MAX_DRAFT_BYTES = 100_000_000
-"""The most that a draft holds of files' contents."""
+"""The maximum size of all files' contents in a draft."""
 CANCELLED_SECONDS = 10.0
 """The time for storing the draft of a cancelled task."""
 
@@ -48,7 +48,8 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
         return None
     carried = task.carried
     if carried and carried.change != NO_CHANGE and (not draft or draft.proposal.task_id in carried.continues):
-        return await _carried_draft(tools, task, carried, draft.session if draft else None)
+        session = draft.session if draft else None
+        return await _carried_draft(tools, task, carried, session)
     if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
         return await _add_tests(tools, task, draft, tests.held)
     if draft is None or draft.proposal.workspace == task.workspace:
@@ -75,11 +76,9 @@ async def _take_over(tools: Tools, task: Task, draft: StoredResult | None) -> St
     """Return the work of the role that had an escalated task, without a conversation of another program."""
     if draft is None and task.former is not None and not task.former.has_landed:  # a model leaves no draft
         record = await tools.records.proposal(task.workspace, task.former.proposal)
-        return (
-            StoredResult(proposal=record, is_draft=True)
-            if record and _is_of_other_role(record, task)
-            else None
-        )
+        if record and _is_of_other_role(record, task):
+            return StoredResult(proposal=record, is_draft=True)
+        return None
     if draft is not None and _is_of_other_role(draft.proposal, task):
         return msgspec.structs.replace(draft, session=None)
     return draft
@@ -137,7 +136,9 @@ async def collect_unfinished(checkout: Checkout) -> tuple[Collected, tuple[LeftO
     room -= sum(len(file.patch) for file in left_out)
     for file in await find_side_work(checkout, collected.edits):
         room -= len(file.patch)
-        left_out += (file if room >= 0 else msgspec.structs.replace(file, patch=b""),)
+        if room < 0:
+            file = msgspec.structs.replace(file, patch=b"")
+        left_out += (file,)
     return collected, left_out
 
 
@@ -162,8 +163,12 @@ def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> by
         if after is None or checkout.secrets.why_refused(path, after):
             return b""
     before = checkout.content_of(path)
-    old = {} if before is None else {path: checkout.tree.files.get(path, Entry(blob=blob_id(before)))}
-    new = {} if status is None or after is None else {path: Entry(blob=blob_id(after), mode=mode_of(status))}
+    old: dict[str, Entry] = {}
+    if before is not None:
+        old[path] = checkout.tree.files.get(path, Entry(blob=blob_id(before)))
+    new: dict[str, Entry] = {}
+    if status is not None and after is not None:
+        new[path] = Entry(blob=blob_id(after), mode=mode_of(status))
     with object_store() as store:
         store.add(before or b"")
         store.add(after or b"")

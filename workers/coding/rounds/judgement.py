@@ -25,14 +25,15 @@ from codeconvoy.workers.merge.restoration import MARKED, Undoing
 from codeconvoy.workers.redact import OUT_OF_GIT
 
 _MAX_NAMED_CHARS = 1_200
-"""A job cuts long reasons, and the command that prints the patch comes after the paths."""
+"""The maximum length of the paths in a reason. A job cuts long reasons, and a command follows the paths."""
 
 
 def judge_edits(
     task: Task, work: EditWork, ended: Ended, checkout: Checkout, collected: Collected
 ) -> Objection | None:
     """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
-    if undecided := [edit.path for edit in collected.edits if edit.before is None and original_of(edit.path)]:
+    undecided = [edit.path for edit in collected.edits if edit.before is None and original_of(edit.path)]
+    if undecided:
         return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
     agent_text = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
     is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in agent_text.splitlines())
@@ -89,19 +90,16 @@ def objection_to(
         return Objection(f"these edits can't land: {brief}", message, is_final=True)
     if not has_work:
         summary = progress.summary.strip()[:MAX_QUOTE_CHARS]
-        reason = (
-            f"it changed nothing, and said: {summary}"
-            if summary
-            else "it changed nothing, and did not say why"
-        )
+        explanation = f"said: {summary}" if summary else "did not say why"
+        reason = f"it changed nothing, and {explanation}"
         return Objection(reason, messages.no_change_message(), lacks_work=True)
     return None
 
 
 def protected_edits(task: Task, collected: Collected) -> Objection | None:
-    if not (
-        paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in collected.edits))
-    ):
+    edited = ((edit.path, edit.after) for edit in collected.edits)
+    paths = protected_paths(task.terms.protect, edited)
+    if not paths:
         return None
     named = messages.listed(paths)
     reason = f"it changes protected files: {_brief(named, len(paths))}"
@@ -117,9 +115,8 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:
     """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
     named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
-    message = messages.conflict_message(
-        [path for path, _, question in undoings if question == MARKED], {}, ()
-    )
+    marked = [path for path, _, question in undoings if question == MARKED]
+    message = messages.conflict_message(marked, {}, ())
     return Objection(f"it would undo the work of others in {named}", message)
 
 
@@ -128,10 +125,11 @@ def _brief(named: str, count: int) -> str:
 
 
 def _excess(collected: Collected) -> str:
-    if unread := [path for path, why in collected.left_out.items() if why == TOO_LARGE]:
-        return too_many_bytes(
-            {edit.path: len(edit.content) for edit in collected.edits if edit.content}, unread
-        )
+    """Return how the edits exceed the limits of a proposal; empty if they don't."""
+    unread = [path for path, why in collected.left_out.items() if why == TOO_LARGE]
+    if unread:
+        sizes = {edit.path: len(edit.content) for edit in collected.edits if edit.content}
+        return too_many_bytes(sizes, unread)
     return too_many_files([edit.path for edit in collected.edits])
 
 
@@ -148,6 +146,7 @@ def failed_check(failure: CheckFailure) -> Objection:
 
 
 def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:
+    """Return those of the paths that the task may not edit."""
     if work.tests is not None:
         paths = [path for path in paths if not matches(work.tests.writes, path)]
     if task.path:

@@ -20,13 +20,14 @@ from codeconvoy.workers.coding.programs.presets import Preset, encode_message
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.isolation.sandbox.session import Session
 from codeconvoy.workers.llm.prompt_store import EntryKind
 
 LOOK_SECONDS = 1.0
 """The usual interval between two inspections of a running agent."""
 MAX_LOOK_SECONDS = 10.0
-"""The same, at most."""
+"""The longest interval between two inspections."""
 PAUSE_FACTOR = 10
 """The pause after a look, as a multiple of the time that the look took: many agents in large checkouts would
 leave no CPU for work."""
@@ -37,10 +38,10 @@ BACKGROUND_SECONDS = 5.0
 IDLE_SHARE = 0.05
 """The share of a processor below which a program counts as idle. Waiting uses some, too."""
 MAX_INTERRUPTS = 3
-"""Interruptions allowed for a program that accepts no messages while it runs."""
+"""A program that accepts no messages while it runs is interrupted with news at most this many times."""
 
 News = Callable[[Progress], Awaitable[str]]
-"""Does what is due while the agent works. Gives a message for it, or nothing.
+"""Called at each inspection of a running agent. Returns a message for it, or an empty string.
 
 Raises an error if the agent has to stop.
 """
@@ -108,9 +109,11 @@ class AgentTurn:
 
     async def _read(self) -> None:
         async for line in self.session.lines():
-            before, self.progress = self.progress, progress_after(self.progress, line, self.preset.events)
-            for kind, text in self.progress.printed if self.progress is not before else ():
-                self.record(kind, text)
+            before = self.progress
+            self.progress = progress_after(before, line, self.preset.events)
+            if self.progress is not before:
+                for kind, text in self.progress.printed:
+                    self.record(kind, text)
             has_finished = self.progress.has_ended
             if self.preset.events and self.preset.events.woken:
                 has_finished = self.progress.is_asleep and not before.is_asleep
@@ -135,23 +138,33 @@ class AgentTurn:
             self._is_ending = True
             self.session.interrupt(signal.SIGTERM)  # unlike a kill, this lets it store its session
 
+    async def _deliver_messages(self) -> None:
+        """Send the agent the workspace's news, a notice of a loop, and its user's messages, if any."""
+        message = await self.news(self.progress)
+        is_running = not (self.progress.has_ended or self.pending)
+        if is_running and self.check_loop is not None:
+            notice = await self.check_loop()
+            if notice:
+                self.may_interrupt = True
+                message = paragraphs(message, notice)
+        if self.inbox.unread and self._is_reachable():
+            self.may_interrupt = True  # the limit is for news that nobody has asked for
+            message = paragraphs(message, self.inbox.take())
+        if message:
+            await self._send(message)
+
     async def _watch(self) -> None:
+        """Inspect the agent at intervals: deliver its messages, and nudge or stop it if it is idle."""
         clock = asyncio.get_running_loop().time
-        events, cpu, since, took = 0, 0.0, clock(), 0.0
+        events = 0
+        cpu = 0.0
+        active_at = clock()
+        took = 0.0
         was_finished = False
         while True:
             await self._rest(min(PAUSE_FACTOR * took, MAX_LOOK_SECONDS))
             looked_at = clock()
-            message = await self.news(self.progress)
-            is_running = not (self.progress.has_ended or self.pending)
-            if is_running and self.check_loop is not None and (notice := await self.check_loop()):
-                self.may_interrupt = True
-                message = "\n\n".join(filter(None, (message, notice)))
-            if self.inbox.unread and self._is_reachable():
-                self.may_interrupt = True  # the limit is for news that nobody has asked for
-                message = "\n\n".join(filter(None, (message, self.inbox.take())))
-            if message:
-                await self._send(message)
+            await self._deliver_messages()
             took = clock() - looked_at
             has_ended = self.progress.has_ended
             idle_limit = min(self.stuck_seconds, ENDED_SECONDS) if has_ended else self.stuck_seconds
@@ -162,14 +175,17 @@ class AgentTurn:
             has_just_finished = is_finished and not was_finished
             was_finished = is_finished
             if (works and not is_finished) or has_just_finished or self.is_waiting():
-                events, cpu, since = self.progress.events, cpu + computed, clock()
-            elif clock() - since > idle_limit:
+                events = self.progress.events
+                cpu += computed
+                active_at = clock()
+            elif clock() - active_at > idle_limit:
                 if has_ended or self.was_nudged or not await self._send(messages.NUDGE):
                     self.is_stuck = not has_ended
                     await self.session.kill()
                     return
-                since, self.was_nudged = clock(), True
-            elif is_finished and clock() - since > BACKGROUND_SECONDS:
+                active_at = clock()
+                self.was_nudged = True
+            elif is_finished and clock() - active_at > BACKGROUND_SECONDS:
                 await self._end_background()
 
     async def _rest(self, seconds: float) -> None:
@@ -187,9 +203,8 @@ class AgentTurn:
         if self.progress.has_ended or self.pending:
             return False
         # Before its first step, a program may not have stored its last message in the session.
-        return self.preset.listens or bool(
-            self.preset.resume and self.progress.session and self.progress.step
-        )
+        can_resume = bool(self.preset.resume and self.progress.session and self.progress.step)
+        return self.preset.listens or can_resume
 
     async def _send(self, message: str) -> bool:
         """Send a message on the agent's stdin, or by interrupting it. False if neither is possible."""

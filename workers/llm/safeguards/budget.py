@@ -78,7 +78,7 @@ LOOKS = 20
 LOOK_SECONDS = 0.1
 """Number and interval of the polls while another call reads the budget."""
 WAIT_SECONDS = 3.0
-"""A call that others leave no room for looks again after this time: they may end at any moment."""
+"""The pause before a call tries again if other calls hold the money. They may end at any moment."""
 RENEW_SECONDS = LEASE_SECONDS / 3
 START_SHARE = 0.1
 """While this share of a daily ceiling is left, one task's refused call keeps no other agent from starting."""
@@ -231,9 +231,8 @@ class Budgets:
                 raise
             granted = state.held[held.call_id].worst
             tightest = held.tightest if granted == held.worst else scope
-            held = replace(
-                held, epochs={**held.epochs, scope.name: state.epoch}, worst=granted, tightest=tightest
-            )
+            epochs = {**held.epochs, scope.name: state.epoch}
+            held = replace(held, epochs=epochs, worst=granted, tightest=tightest)
         self._refused.pop(origin.task_id, None)
         return held
 
@@ -279,9 +278,9 @@ class Budgets:
         except BusError as error:
             raise Unavailable("Kafka", str(error), "See `convoy doctor`") from error
         for name, epoch in held.epochs.items():
-            if not await self._states.change(
-                name, partial(confirm, call_id=held.call_id, epoch=epoch, estimate=estimate)
-            ):
+            confirm_hold = partial(confirm, call_id=held.call_id, epoch=epoch, estimate=estimate)
+            is_confirmed = await self._states.change(name, confirm_hold)
+            if not is_confirmed:
                 raise _unknown()
 
     async def renew(self, held: Held, estimate: Amounts, *, is_logged: bool) -> None:
@@ -326,7 +325,9 @@ class Budgets:
         for scope in day_scopes(origin.ceilings, origin.owner, day_of(now)):
             left, refused = await self._states.change(scope.name, partial(room, budget=scope.budget))
             cap = cap_of(scope.budget).nano_usd
-            if left < own_need <= cap or left < min(refused, START_SHARE * cap):
+            lacks_own_need = left < own_need <= cap
+            is_nearly_used_up = left < min(refused, START_SHARE * cap)
+            if lacks_own_need or is_nearly_used_up:
                 raise ceiling_reached(scope, now)
 
     async def check(self, origin: Origin) -> None:
@@ -370,11 +371,13 @@ class Budgets:
             raise _unknown() from None
         finally:
             if await change(scope.name, lambda s, now: end_reading(s, now, epoch, ledger)):
-                self._metrics.budget.labels("rebuilt" if ledger and ledger.calls else "opened").inc()
+                event = "rebuilt" if ledger and ledger.calls else "opened"
+                self._metrics.budget.labels(event).inc()
 
 
 def _held_by_others(scope: Scope, may_pause: bool) -> Unavailable:
-    reason = f"calls in flight hold what is left of {'it' if scope.day is None else scope.title}"
+    limit = "it" if scope.day is None else scope.title
+    reason = f"calls in flight hold what is left of {limit}"
     if may_pause and scope.day is not None:
         return CeilingReached(reason, "Wait for them", WAIT_SECONDS)
     return Unavailable("budget", reason, "Wait for them", retry_within=WAIT_SECONDS)
@@ -446,7 +449,8 @@ class BudgetedProvider(Provider):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """
+        """Hold the call's worst cost, make the call, and settle what it has cost.
+
         Raises:
             OverBudget: the job's budget is used up; no call was made.
             Unavailable: it is held by other calls, or not known; no call was made.

@@ -27,7 +27,7 @@ from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.git.write_changes import how_to_get, write_changes
 
 _TRIES = 5
-"""Publications that others may overtake before the task is put off."""
+"""The task is put off after this many tries during which somebody else has moved the branch."""
 
 logger = logging.getLogger(__name__)
 
@@ -65,7 +65,9 @@ def commit_of(repo: pygit2.Repository, lineage: Lineage, tip: str, number: int) 
     commit = next(own, "") if number > lineage.rewritten else ""
     # Commits go on top of a person's rewrite of the branch, even if that was taken in later.
     later = (change.commit for change in lineage.after(number) if change.taken_from)
-    return "" if not commit or any(contains(repo, commit, other) for other in later) else commit
+    if not commit or any(contains(repo, commit, other) for other in later):
+        return ""
+    return commit
 
 
 async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork) -> Proposed:
@@ -87,7 +89,10 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
                 "branch", reason, "Resolve it (convoy conflicts), or move the commit to another branch"
             )
         view = await access.view(view.name)
-        ref, left_out = await _take_in_ref(access, view, source) if _takes_in_ref(view, work) else (None, "")
+        ref: str | None = None
+        left_out = ""
+        if _takes_in_ref(view, work):
+            ref, left_out = await _take_in_ref(access, view, source)
         view = await access.view(view.name)
         published = await _publish(access, task, work, view, source, tip, ref)
         if published is not None:
@@ -101,7 +106,8 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
 async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
     """Open the repository, and restore the pruned commits that the unpublished changes build on."""
     published = view.published
-    changes = await access.workspaces.changes(view.name, published.change if published else 0)
+    last_published = published.change if published else 0
+    changes = await access.workspaces.changes(view.name, last_published)
     try:
         source = await asyncio.to_thread(open_base, view.base, access.cache)
         if published is not None and published.commit not in source.repo:
@@ -126,7 +132,9 @@ async def _take_in_ref(
     if tip is None or not contains(source.repo, tip, view.base.commit):
         return None, ""
     reason = await access.take_in(source, await access.unpublished(view, source), tip, view.base.ref)
-    return (None, f"without {view.base.ref} at {tip[:12]}: {reason}") if reason else (tip, "")
+    if reason:
+        return None, f"without {view.base.ref} at {tip[:12]}: {reason}"
+    return tip, ""
 
 
 def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
@@ -153,8 +161,10 @@ async def _publish(
     if tip and view.published and lineage.since and not contains(repo, tip, view.published.commit):
         return None  # another worker has published since the tip was read
     commit, number = await asyncio.to_thread(_start, lineage, source, tip)
-    is_ours = tip is None or (contains(repo, commit, tip) and not 0 < number == lineage.rewritten)
-    until = last_publishable(view, lineage, number, None if is_ours else tip)
+    is_rewritten = number > 0 and number == lineage.rewritten
+    is_ours = tip is None or (contains(repo, commit, tip) and not is_rewritten)
+    pushed = None if is_ours else tip
+    until = last_publishable(view, lineage, number, pushed)
     if until is not None and not (work.is_interim and gate.green is None):
         # A running job does not wait for a user who looks at the branch: it publishes again at its end.
         with suppress(CheckedOut) if work.is_interim else nullcontext():
@@ -165,9 +175,10 @@ async def _publish(
             if moved is None:
                 return None
             commit, number = moved, until
-    checked = (
-        commit if work.checked == until else await _find_commit(access, view, source, commit, work.checked)
-    )
+    checked = commit
+    if work.checked != until:
+        checked = await _find_commit(access, view, source, commit, work.checked)
+    pull_request = view.published.pull_request if view.published else None
     is_check_outdated = gate.green is None and work.checked != UNKNOWN_SNAPSHOT and not checked
     return Published(
         branch=view.base.branch,
@@ -180,7 +191,7 @@ async def _publish(
         needs_check=is_check_outdated or awaits_check(view, lineage, number, task.after),
         withheld=view.changes - number,
         is_unchecked=view.base.gate is not None and gate.green is None,
-        pull_request=view.published.pull_request if view.published else None,
+        pull_request=pull_request,
     )
 
 
@@ -214,7 +225,8 @@ class _BranchWriter:
             if wanted is not None and isinstance(source.location, Remote):  # moving the branch pushes it
                 base = ref_tip(source, view.base.ref) or view.base.commit
                 await asyncio.to_thread(check_outgoing, source.repo, commit, base, tip, wanted)
-            return commit if await asyncio.to_thread(move_branch, source, branch, tip, commit) else None
+            has_moved = await asyncio.to_thread(move_branch, source, branch, tip, commit)
+            return commit if has_moved else None
 
 
 async def _find_commit(
@@ -266,6 +278,8 @@ def _unwritten(source: Source, start: str, changes: Sequence[Change]) -> Iterato
 def _start(lineage: Lineage, source: Source, tip: str | None) -> tuple[str, int]:
     """Return the commit to build on, and its change: the newest on the branch, or the last published one."""
     known = lineage.published
-    if tip is None:
-        return (known.commit, known.change) if known and known.commit in source.repo else (lineage.base, 0)
-    return lineage.newest_in(source.repo, tip)
+    if tip is not None:
+        return lineage.newest_in(source.repo, tip)
+    if known and known.commit in source.repo:
+        return known.commit, known.change
+    return lineage.base, 0

@@ -18,7 +18,7 @@ from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
 _MAX_NAMED = 50
 _BATCH = 200
-"""Changes that are written at once: their contents are in memory."""
+"""The number of changes that are written at once. Their contents are all in memory."""
 
 
 async def write_changes(
@@ -41,8 +41,8 @@ async def write_changes(
         rules = Rules(attributes, committed, hidden, defuses)
         rules.check(changes)
         commit = start
-        for at in range(0, len(changes), _BATCH):
-            batch = changes[at : at + _BATCH]
+        for first in range(0, len(changes), _BATCH):
+            batch = changes[first : first + _BATCH]
             commit = await _write_batch(access, source, lineage, commit, batch, rules)
 
         async def merge(parent: str, other: str) -> str:

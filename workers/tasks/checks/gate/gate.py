@@ -57,9 +57,9 @@ from codeconvoy.workers.tasks.checks.time_limits import is_much_cheaper, patienc
 from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
 
 MAX_REMEMBERED = 64
-"""Workspaces whose runs a worker remembers."""
+"""The number of workspaces whose runs a worker remembers."""
 WAIT_FOR_OTHERS = 0.2
-"""The share of a run for which a change waits for agents that still work, and might just miss it."""
+"""A change waits this share of a check's duration for working agents, whose changes could join its run."""
 MAX_WAIT_SECONDS = 15.0
 MAX_WAIT_RUNS = 2
 """The longest wait, in runs, for the last changes of a job while they are checked after their turns."""
@@ -129,8 +129,10 @@ class Gate:
         working = await self._working_tasks(chosen[0].job_id)
         if working and self._are_checking and await self._are_checking(working):
             memory.last_expected = now
-        in_vain = min(waited, (now - memory.last_expected) / 1000)
-        return working != [] and in_vain < min(WAIT_FOR_OTHERS * memory.latest, MAX_WAIT_SECONDS)
+        waited_in_vain = min(waited, (now - memory.last_expected) / 1000)
+        patience = min(WAIT_FOR_OTHERS * memory.latest, MAX_WAIT_SECONDS)
+        may_get_more = working is None or len(working) > 0
+        return may_get_more and waited_in_vain < patience
 
     async def _working_tasks(self, job_id: str) -> list[str] | None:
         """Return the tasks whose changes have yet to come; None if the job is too busy to be read."""
@@ -186,8 +188,10 @@ class Gate:
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
         """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
         self._memory_of(head).measure_preflight(checked)
-        clean, status = self._checks.clean, CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
-        await self._record_head(head, CheckRun(status, clean(checked.detail), cause=clean(checked.cause)))
+        clean = self._checks.clean
+        status = CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
+        run = CheckRun(status, clean(checked.detail), cause=clean(checked.cause))
+        await self._record_head(head, run)
 
     async def _record_head(self, head: WorkspaceView, run: CheckRun) -> None:
         gate, is_fresh = head.gate, run.is_fresh and run.has_passed
@@ -205,7 +209,8 @@ class Gate:
         limit = max(memory.batch_size, self._width)
         stack, conflicting = await stack_queue(self._files, self._records, head, limit, chosen)
         await self._write(conflicting)
-        if not (stack := await self._within_quotas(stack)).items:
+        stack = await self._within_quotas(stack)
+        if not stack.items:
             return
         await self._move_to(stack, memory)
         if len(chosen) > 1 and any(memory.backlog.is_slow(item.entry) for item in stack.items):
@@ -216,7 +221,8 @@ class Gate:
         """Take over what another runner has measured, or a hanging change would get the whole time limit."""
         with suppress(TornState):  # the job is busy
             job = await self._jobs.job(job_id) if self._jobs and job_id else None
-            if job and (checked := preflight_of(job)) and (checked.passed or checked.is_red):
+            checked = preflight_of(job) if job else None
+            if checked and (checked.passed or checked.is_red):
                 memory.measure_preflight(checked)
         if head.gate.usual_seconds > memory.latest:
             memory.measure(head.gate.usual_seconds)
@@ -226,7 +232,8 @@ class Gate:
         head = stack.head
         while True:
             evidence = await self._evidence(stack, head, memory)
-            if (is_green := evidence.is_green) is not None:
+            is_green = evidence.is_green
+            if is_green is not None:
                 await self._record_head(head, evidence.head)
                 gate = after_check(
                     head.gate, head.changes, has_passed=is_green, is_fresh=evidence.head.is_fresh
@@ -288,7 +295,8 @@ class Gate:
     def _memory_of(self, head: WorkspaceView) -> CheckMemory:
         memory = self._memories.get(head.name)
         if memory is None or memory.base != head.base or memory.head > head.changes:
-            memory = self._memories[head.name] = CheckMemory(head.base, head.changes)
+            memory = CheckMemory(head.base, head.changes)
+            self._memories[head.name] = memory
         return memory
 
     async def _move_to(self, stack: Stack, memory: CheckMemory) -> None:
@@ -332,7 +340,8 @@ class Gate:
         settings = _settings(stack.head)
         first = stack.items[0].entry
         is_slow = memory.backlog.is_slow(first)
-        order = memory.moves = memory.moves + 1
+        memory.moves += 1
+        order = memory.moves
         # The runs for blame may differ only in the change: if one has installed, all do.
         failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
         needs_fresh = settings.fresh_check or any(run.has_prepared for run in failures)
@@ -340,22 +349,25 @@ class Gate:
         async def run(prefix: int) -> None:
             begun = _now()
             seconds = memory.time_limit(prefix, settings.seconds, is_slow=is_slow)
+            is_shortened = seconds < settings.seconds
+            prepare_seconds = seconds if is_shortened else None
+            reuse = Reuse.SAME_TREE if prefix else Reuse.NONE  # a control run is never from memory
             request = CheckRequest(
                 stack,
                 prefix,
                 seconds,
                 move.tests,
                 arguments=move.arguments,
-                reuse=Reuse.SAME_TREE if prefix else Reuse.NONE,  # a control run is never from memory
+                reuse=reuse,
                 is_fresh=needs_fresh and not (move.tests or move.is_warm),
                 is_warm=move.is_warm,
                 job_id=first.job_id,
-                prepare_seconds=seconds if seconds < settings.seconds else None,
+                prepare_seconds=prepare_seconds,
             )
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
             if move.is_warm and not ended.is_warm:  # there is nothing to reuse
                 memory.warm = math.inf
-            is_cut_short = ended.timed_out and seconds < settings.seconds
+            is_cut_short = ended.timed_out and is_shortened
             # Once this prefix is the head, an older pass must not count as a run after the failure.
             place = 0 if ended.has_passed and ended.has_older_pass else order
             ended = replace(ended, is_cut_short=is_cut_short, order=place, was_alone=prefix == 1)

@@ -19,7 +19,7 @@ from codeconvoy.workers.tasks.checks.gate.stack import Stack, Stacked
 from codeconvoy.workers.tasks.merges.executor import MergeTasks
 
 MAX_LOOKED_AT = 64
-"""Queued proposals among which a step looks for those that fit together."""
+"""A step looks for proposals that fit together among this many entries of the queue."""
 _FREE = (Strategy.THREE_WAY, Strategy.STRUCTURAL)
 """Strategies that need no model, so that a stack can be thrown away."""
 
@@ -34,14 +34,16 @@ async def stack_queue(
     Raises:
         Unavailable: a proposal or a content can't be read.
     """
-    stack = empty = Stack.on(files.workspaces, head)
+    empty = Stack.on(files.workspaces, head)
+    stack = empty
     conflicting: list[ProposalRecord] = []
     for entry in entries[:MAX_LOOKED_AT]:
         record = await records.proposal(head.name, entry.proposal)
         if record is None or not isinstance(record.payload, Proposed):
             raise Unavailable("log", f"the proposal of task {entry.task_id} is gone", "Cancel its job")
         item = Stacked(entry, record, record.payload)
-        if (higher := await _merge_onto(stack, item, files, records)) is not None:
+        higher = await _merge_onto(stack, item, files, records)
+        if higher is not None:
             stack = higher
         elif not stack.items or await _merge_onto(empty, item, files, records) is None:
             conflicting.append(item.dequeued(None))
@@ -72,7 +74,8 @@ async def _merge_onto(stack: Stack, item: Stacked, files: FileReader, records: R
 
 def _merge_task(item: Stacked, strategy: Strategy, files: tuple[str, ...]) -> Task:
     entry, terms, earlier = item.entry, item.proposed.terms, item.proposed.merge
-    merge = MergeTry(strategy=strategy, number=earlier.number if earlier else 1)
+    number = earlier.number if earlier else 1
+    merge = MergeTry(strategy=strategy, number=number)
     return Task(
         task_id=entry.task_id,
         job_id=entry.job_id,

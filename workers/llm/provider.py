@@ -5,6 +5,7 @@ A provider makes one call: no retry, no cache, no budget. Those are providers to
 """
 
 import hashlib
+from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -12,6 +13,7 @@ from typing import Protocol
 from urllib.parse import urlsplit
 
 import msgspec
+from typing_extensions import override
 
 from codeconvoy.schemas.budget import Amounts, Ceilings, has_cap, limits_money
 from codeconvoy.schemas.errors import AgentError, Unavailable
@@ -325,6 +327,22 @@ class Provider(Protocol):
         ...
 
     async def close(self) -> None: ...
+
+
+class ProviderWrapper(Provider):
+    """Adds one safeguard around the calls of another provider. It has that provider's name, and closes it."""
+
+    def __init__(self, provider: Provider) -> None:
+        self.name = provider.name
+        self._provider = provider
+
+    @override
+    @abstractmethod
+    async def call(self, request: Call) -> Reply: ...
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()
 
 
 def host_of(base_url: str) -> str:

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from typing_extensions import override
 
-from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply
+from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, ProviderWrapper, Reply
 from codeconvoy.workers.llm.providers.dialect import Dialect, adapted, by_options
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 
@@ -13,7 +13,7 @@ MOST_REFUSALS = 8
 """Limit on the refused requests in one call. A refused request costs nothing."""
 
 
-class AdaptingProvider(Provider):
+class AdaptingProvider(ProviderWrapper):
     """A provider that sends a request again without what its server refused of it."""
 
     def __init__(
@@ -27,8 +27,9 @@ class AdaptingProvider(Provider):
             states: the features that each server has refused.
             options: the role's options, which switch some features on or off.
         """
-        self.name = provider.name
-        self._provider, self._key, self._states = provider, name, states
+        super().__init__(provider)
+        self._key = name
+        self._states = states
         self._left_out, self._decided = by_options(options)
 
     @override
@@ -53,7 +54,3 @@ class AdaptingProvider(Provider):
             return Dialect(tuple(sorted(after))), after
 
         return await self._states.change(self._key, change)
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

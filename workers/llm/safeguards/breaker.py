@@ -22,6 +22,7 @@ from codeconvoy.workers.llm.provider import (
     Failure,
     ModelUnavailable,
     Provider,
+    ProviderWrapper,
     Receiver,
     Reply,
 )
@@ -167,7 +168,7 @@ class _ProbeReceiver(Receiver):
         await self.agent.end()
 
 
-class BreakingProvider(Provider):
+class BreakingProvider(ProviderWrapper):
     """A provider behind a breaker."""
 
     def __init__(
@@ -179,8 +180,10 @@ class BreakingProvider(Provider):
         redact: Redactor = PATTERN_REDACTOR,
     ) -> None:
         """`name` is the key in `states`, one for each provider, server and model."""
-        self.name = provider.name
-        self._provider, self._key, self._states, self._limits = provider, name, states, limits
+        super().__init__(provider)
+        self._key = name
+        self._states = states
+        self._limits = limits
         self._redact = redact
 
     @override
@@ -225,7 +228,3 @@ class BreakingProvider(Provider):
                 state, now, self._limits, failed=of_service, began=began, cause=cause
             ),
         )
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

@@ -40,6 +40,7 @@ from codeconvoy.workers.llm.provider import (
     Meter,
     Origin,
     Provider,
+    ProviderWrapper,
     Reply,
     Stop,
     fingerprint,
@@ -436,15 +437,16 @@ class BudgetMeter(Meter):
         self.spent, self._running = self._with(spent), None
 
 
-class BudgetedProvider(Provider):
+class BudgetedProvider(ProviderWrapper):
     """A provider whose calls are paid for by their job's budget, within the fleet's ceilings."""
 
     def __init__(
         self, provider: Provider, role: Role, price: Price | None, budgets: Budgets, attempts: int = ATTEMPTS
     ) -> None:
         """`attempts` is how many requests the provider makes for one call at most."""
-        self.name = provider.name
-        self._provider, self._price, self._budgets = provider, price, budgets
+        super().__init__(provider)
+        self._price = price
+        self._budgets = budgets
         self._role, self._attempts = role, attempts
 
     @override
@@ -486,7 +488,3 @@ class BudgetedProvider(Provider):
         if is_free(self._price) and not worst_of(request, self._price).nano_usd:  # a web search has a fee
             return replace(request.origin, ceilings=Ceilings())
         return await self._budgets.with_ceilings(request.origin)
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

@@ -31,7 +31,17 @@ from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.prompt_store import PromptStore
-from codeconvoy.workers.llm.provider import FINAL, Call, CallFailed, Failure, Provider, Reply, Stop, server_of
+from codeconvoy.workers.llm.provider import (
+    FINAL,
+    Call,
+    CallFailed,
+    Failure,
+    Provider,
+    ProviderWrapper,
+    Reply,
+    Stop,
+    server_of,
+)
 from codeconvoy.workers.llm.providers.dialect import Dialect
 from codeconvoy.workers.llm.providers.usage_limits import LONGEST_USAGE_LIMIT
 from codeconvoy.workers.llm.safeguards import usage_limit
@@ -110,12 +120,13 @@ class Switch:
     reason: str
 
 
-class CountedProvider(Provider):
+class CountedProvider(ProviderWrapper):
     """A provider whose requests are counted."""
 
     def __init__(self, provider: Provider, role: str, model: str, metrics: ModelMetrics) -> None:
-        self.name = provider.name
-        self._provider, self._model, self._metrics = provider, model, metrics
+        super().__init__(provider)
+        self._model = model
+        self._metrics = metrics
         # They are exposed before the first call: `increase` and `rate` take no notice of a first value.
         for outcome in (*Stop, *Failure, _CANCELLED):
             metrics.calls.labels(model, outcome)
@@ -147,10 +158,6 @@ class CountedProvider(Provider):
         self._cached.inc(usage.tokens_cached)
         self._out.inc(usage.tokens_out)
         return reply
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()
 
 
 @dataclass(slots=True)

@@ -15,7 +15,15 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.workers.backoff import poll
-from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Failure,
+    ModelUnavailable,
+    Provider,
+    ProviderWrapper,
+    Reply,
+)
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 
 LEASE_SECONDS = 15.0
@@ -117,13 +125,15 @@ class NoPlace(ModelUnavailable):
         super().__init__(name, reason, "Wait, or name another provider of the role", retry_within=LOOK_WITHIN)
 
 
-class ConcurrentProvider(Provider):
+class ConcurrentProvider(ProviderWrapper):
     """A provider that sends a model only as many requests at a time as it takes."""
 
     def __init__(self, provider: Provider, name: str, states: AtomicMap[RunningRequests], limit: int) -> None:
         """`name` is the key in `states`: provider, server and model. `limit` is the role's, or 0 for none."""
-        self.name = provider.name
-        self._provider, self._key, self._states, self._limit = provider, name, states, limit
+        super().__init__(provider)
+        self._key = name
+        self._states = states
+        self._limit = limit
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -170,7 +180,3 @@ class ConcurrentProvider(Provider):
             yield
         finally:
             task.cancel()
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

@@ -15,7 +15,7 @@ from typing_extensions import override
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
-from codeconvoy.workers.llm.provider import Call, Meter, Origin, Provider, Reply
+from codeconvoy.workers.llm.provider import Call, Meter, Origin, Provider, ProviderWrapper, Reply
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
 
 WRITE_SECONDS = 10.0
@@ -58,12 +58,12 @@ class CallCost(Meter):
             logger.warning("the cost of a call of task %s can't be written: %r", origin.task_id, error)
 
 
-class CostLoggingProvider(Provider):
+class CostLoggingProvider(ProviderWrapper):
     """A provider that writes what the calls of jobs without a budget have cost, however they end."""
 
     def __init__(self, provider: Provider, log: BudgetLog) -> None:
-        self.name = provider.name
-        self._provider, self._log = provider, log
+        super().__init__(provider)
+        self._log = log
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -74,7 +74,3 @@ class CostLoggingProvider(Provider):
             return await self._provider.call(replace(request, meter=cost))
         finally:
             await cost.write(self._log, request.origin)
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

@@ -19,6 +19,7 @@ from codeconvoy.workers.llm.provider import (
     Call,
     CallFailed,
     Provider,
+    ProviderWrapper,
     Reply,
 )
 from codeconvoy.workers.llm.safeguards.estimate import ReplySize, estimated_tokens, reported_tokens
@@ -47,7 +48,7 @@ def _is_free(error: BaseException, partial: PartialReply) -> bool:
     return (is_refused or not error.is_sent) and partial == PartialReply()
 
 
-class MeteredProvider(Provider):
+class MeteredProvider(ProviderWrapper):
     """A provider whose replies carry their cost, and whose requests are counted by the call's meter."""
 
     def __init__(
@@ -58,8 +59,10 @@ class MeteredProvider(Provider):
         metrics: ModelMetrics,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self.name = provider.name
-        self._provider, self._role, self._price, self._clock = provider, role, price, clock
+        super().__init__(provider)
+        self._role = role
+        self._price = price
+        self._clock = clock
         self._spent = {how: metrics.spent.labels(role.name, role.model, how) for how in ("told", "assumed")}
         self._recent: deque[ReplySize] = deque(maxlen=RECENT_REPLIES)
 
@@ -96,7 +99,3 @@ class MeteredProvider(Provider):
                 meter.count(spent, assumption)
             self._spent["assumed" if assumption else "told"].inc(spent.usd)
         return replace(reply, usage=msgspec.structs.replace(reply.usage, cost_usd=spent.usd))
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

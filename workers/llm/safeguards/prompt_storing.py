@@ -13,7 +13,15 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prompt_store import KeptCall, PromptStore, prompt_of, reply_key
-from codeconvoy.workers.llm.provider import Call, CallFailed, Origin, Provider, Reply, fingerprint
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Origin,
+    Provider,
+    ProviderWrapper,
+    Reply,
+    fingerprint,
+)
 from codeconvoy.workers.redact import Redact
 
 AT_ONCE = 64
@@ -22,7 +30,7 @@ CLOSE_SECONDS = 2.0
 """How long the last ones may take when the provider is closed."""
 
 
-class StoringProvider(Provider):
+class StoringProvider(ProviderWrapper):
     """A provider whose calls are kept."""
 
     def __init__(
@@ -35,8 +43,9 @@ class StoringProvider(Provider):
         now: Callable[[], int],
     ) -> None:
         """`server` is what a call is shown to have gone to; `now` gives milliseconds since the epoch."""
-        self.name = provider.name
-        self._provider, self._server, self._store = provider, server, store
+        super().__init__(provider)
+        self._server = server
+        self._store = store
         self._metrics, self._redact, self._now = metrics, redact, now
         self._writing: set[asyncio.Task[None]] = set()
 
@@ -98,7 +107,7 @@ class StoringProvider(Provider):
 
     @override
     async def close(self) -> None:
-        await self._provider.close()
+        await super().close()
         if self._writing:
             _, late = await asyncio.wait(self._writing, timeout=CLOSE_SECONDS)
             for writing in late:

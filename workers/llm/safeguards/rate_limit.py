@@ -21,6 +21,7 @@ from codeconvoy.workers.llm.provider import (
     Failure,
     ModelUnavailable,
     Provider,
+    ProviderWrapper,
     Reply,
     input_tokens,
 )
@@ -143,7 +144,7 @@ class LineTooLong(ModelUnavailable):
         super().__init__(name, f"its rate allows the next call in {seconds:.0f} s", "Wait, or raise the rate")
 
 
-class LimitedProvider(Provider):
+class LimitedProvider(ProviderWrapper):
     """A provider that waits for its place in line."""
 
     def __init__(
@@ -156,8 +157,9 @@ class LimitedProvider(Provider):
     ) -> None:
         """`name` is the key in `states`, one for each provider, server and model. `waited` receives the
         seconds of each wait."""
-        self.name = provider.name
-        self._provider, self._key, self._states = provider, name, states
+        super().__init__(provider)
+        self._key = name
+        self._states = states
         self._rates, self._waited = rates, waited
 
     @override
@@ -203,10 +205,6 @@ class LimitedProvider(Provider):
             await self._states.change(
                 self._key, lambda state, now: (settled(state, self._rates, reserved, used), None)
             )
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()
 
 
 def estimate(request: Call, provider: str = "") -> int:

@@ -22,7 +22,15 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.llm.metrics import ModelMetrics
-from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply, fingerprint
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Failure,
+    Provider,
+    ProviderWrapper,
+    Reply,
+    fingerprint,
+)
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
@@ -104,7 +112,7 @@ def _for_nothing(kept: Reply) -> Reply:
     return replace(kept, usage=msgspec.structs.replace(kept.usage, cost_usd=0.0), recorded=True)
 
 
-class RecordedProvider(Provider):
+class RecordedProvider(ProviderWrapper):
     """A provider that asks nothing twice."""
 
     def __init__(
@@ -117,8 +125,9 @@ class RecordedProvider(Provider):
         redact: Redactor = PATTERN_REDACTOR,
     ) -> None:
         """`name` distinguishes servers with the same API."""
-        self.name = provider.name
-        self._provider, self._server, self._store = provider, name, store
+        super().__init__(provider)
+        self._server = name
+        self._store = store
         self._metrics, self._tracing, self._redact = metrics, tracing, redact
 
     @override
@@ -195,7 +204,3 @@ class RecordedProvider(Provider):
     def _count(self, how: str) -> None:
         self._metrics.replies.labels(how).inc()
         self._tracing.event("convoy.recorded_reply", {"convoy.recorded_reply.how": how})
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

@@ -8,16 +8,16 @@ from dataclasses import replace
 
 from typing_extensions import override
 
-from codeconvoy.workers.llm.provider import Call, Provider, Reply
+from codeconvoy.workers.llm.provider import Call, Provider, ProviderWrapper, Reply
 from codeconvoy.workers.redact import Redactor
 
 
-class RedactingProvider(Provider):
+class RedactingProvider(ProviderWrapper):
     """A provider that removes secrets from its replies."""
 
     def __init__(self, provider: Provider, redact: Redactor) -> None:
-        self.name = provider.name
-        self._provider, self._redact = provider, redact
+        super().__init__(provider)
+        self._redact = redact
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -25,7 +25,3 @@ class RedactingProvider(Provider):
         asked = "\n".join((request.system, *(message.content for message in request.messages)))
         text = self._redact.without_given_away(reply.text, asked)
         return replace(reply, text=text) if text != reply.text else reply
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

@@ -21,7 +21,15 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import Pauses
-from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Failure,
+    ModelUnavailable,
+    Provider,
+    ProviderWrapper,
+    Reply,
+)
 
 ATTEMPTS = 3
 """HTTP requests of one logical call."""
@@ -60,12 +68,12 @@ def retrying(
     return AsyncRetrying(asyncio.sleep, stop, pause, retry_if_exception(is_retried), reraise=True)
 
 
-class RetryingProvider(Provider):
+class RetryingProvider(ProviderWrapper):
     """A provider that tries again."""
 
     def __init__(self, provider: Provider, attempts: int = ATTEMPTS) -> None:
-        self.name = provider.name
-        self._provider, self._attempts = provider, attempts
+        super().__init__(provider)
+        self._attempts = attempts
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -107,7 +115,3 @@ class RetryingProvider(Provider):
                     reasons.append(failed.reason)
                     raise
         raise AssertionError("it returns or raises")
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

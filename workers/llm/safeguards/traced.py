@@ -10,7 +10,7 @@ from opentelemetry.trace import SpanKind
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.llm.provider import Call, CallFailed, Provider, Reply, Stop
+from codeconvoy.workers.llm.provider import Call, CallFailed, Provider, ProviderWrapper, Reply, Stop
 from codeconvoy.workers.runtime.bus.tracing import Attributes, Tracing
 
 _PORTS = {"http": 80, "https": 443}
@@ -23,13 +23,13 @@ _FINISH = {
 }
 
 
-class TracedProvider(Provider):
+class TracedProvider(ProviderWrapper):
     """A provider that records a span for each request."""
 
     def __init__(self, provider: Provider, base_url: str, tracing: Tracing) -> None:
         """`base_url` is the server's; empty: the vendor's own."""
-        self.name = provider.name
-        self._provider, self._tracing = provider, tracing
+        super().__init__(provider)
+        self._tracing = tracing
         self._server = _server(base_url)
 
     @override
@@ -45,17 +45,13 @@ class TracedProvider(Provider):
             self._tracing.note(_answered(reply))
             return reply
 
-    @override
-    async def close(self) -> None:
-        await self._provider.close()
 
-
-class WatchedProvider(Provider):
+class WatchedProvider(ProviderWrapper):
     """A provider that adds an event to the current span when calls to a model are suspended."""
 
     def __init__(self, provider: Provider, tracing: Tracing) -> None:
-        self.name = provider.name
-        self._provider, self._tracing = provider, tracing
+        super().__init__(provider)
+        self._tracing = tracing
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -65,10 +61,6 @@ class WatchedProvider(Provider):
             attributes = {"gen_ai.request.model": request.model, "error.type": type(held).__name__}
             self._tracing.event("convoy.call.held", attributes)
             raise
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()
 
 
 def _server(base_url: str) -> Attributes:

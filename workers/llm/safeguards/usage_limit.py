@@ -9,7 +9,15 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import Paused
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply, server_of
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    ModelUnavailable,
+    Provider,
+    ProviderWrapper,
+    Reply,
+    server_of,
+)
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 
 MAP_NAME = "usage"
@@ -72,12 +80,13 @@ async def forget_usage_limits(redis: Redis, prefix: str) -> None:
         await redis.unlink(key)
 
 
-class UsageLimitedProvider(Provider):
+class UsageLimitedProvider(ProviderWrapper):
     """A provider that sends nothing while its usage limit lasts."""
 
     def __init__(self, provider: Provider, role: Role, limits: UsageLimits) -> None:
-        self.name = provider.name
-        self._provider, self._role, self._limits = provider, role, limits
+        super().__init__(provider)
+        self._role = role
+        self._limits = limits
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -88,7 +97,3 @@ class UsageLimitedProvider(Provider):
             if failed.usage_limit is None:
                 raise
             raise await self._limits.note(self._role, failed.usage_limit, failed.cause) from failed
-
-    @override
-    async def close(self) -> None:
-        await self._provider.close()

@@ -14,6 +14,7 @@ from textwrap import dedent
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 from codeconvoy.schemas.problems import MAX_NOTES_CHARS, MAX_PROBLEM_CHARS, Problem
+from codeconvoy.workers.ecosystems import node_output
 from codeconvoy.workers.tasks.checks.commands.causes import find_failed_tests
 from codeconvoy.workers.tasks.checks.finder.printed_paths import PrintedPaths, Resolve
 from codeconvoy.workers.tasks.checks.finder.pytest_output import pytest_span
@@ -35,24 +36,23 @@ _SEARCH = re.compile(r"(?:^|[\s|;&(/])(?:[efzu]?grep|rg|ag|ack|ast-grep)\s[^;&]*
 _LAST_SEARCH = re.compile(r"^[^!]*(?<!\|)\|\s*(?:[ef]?grep|rg)(\s[^|;&)\n]*)$")
 _INVERTED = re.compile(r"\s(?:-[a-zA-Z]*v|--invert-match)")
 _TASK_RUNNER = re.compile(
-    r"(?:cd \S+ && )?(?:make|npm|pnpm|yarn|bun|(?:npx )?turbo|just|task|tox|nox|mvn|\S*gradlew?)\b[^|;]*"
+    rf"(?:cd \S+ && )?(?:make|{node_output.SCRIPT_RUNNERS}|just|task|tox|nox|mvn|\S*gradlew?)\b[^|;]*"
 )
 """These print much, but pass on the failure of what they run."""
 _CHAIN = re.compile(r"&&|^(?:\./|(?:ba)?sh )|\.sh\b")
 _ENTER_FOLDER = re.compile(r"\bcd \S+ *&& *")
 _HIGH_STATUS_TOOL = re.compile(
     r"\b(?:tsc|tsgo|tslint|stylelint|pylint|vulture|ansible-lint|tflint|phpcs|psalm|swiftlint|detekt|pmd|dart"
-    r"|cargo|make|npm|pnpm|yarn|bun|turbo|xargs|yes)\b"
+    rf"|cargo|make|{node_output.SCRIPT_RUNNERS}|xargs|yes)\b"
 )
 """Most tools report problems with status 1, and give up with a higher one. These may report with any."""
 _RUNNER_LOG = re.compile(
-    r"^(?:npm (?:error|ERR!) (?:Lifecycle script|code \d|path |workspace |location |command )"
-    r"|\w*make\S*: \*\*\* \[|error Command failed with exit code|\W*ELIFECYCLE|\$ ).*",
+    rf"^(?:{node_output.SCRIPT_FAILED}|\w*make\S*: \*\*\* \[|\$ ).*",
     re.MULTILINE,
 )
 """A task runner only repeats the status of its tool."""
 _HARMLESS_LOG = re.compile(
-    r"^(?:\W*(?:npm )?(?:warn|notice)|level=(?:warn|info)|\(node:\d+\) |\(Use `node "
+    rf"^(?:\W*(?:warn|notice)|level=(?:warn|info)|{node_output.WARNING}"
     r"|\S+:\d+: \w*Warning: .*(?:\n  )?"
     r"| *(?:Building|Built|Installed|Uninstalled|Resolved|Audited|Bytecode compiled) ).*",  # uv run
     re.IGNORECASE | re.MULTILINE,
@@ -79,7 +79,7 @@ _CRASH = re.compile(
     re.MULTILINE,
 )
 _FAILURE = re.compile(
-    r"^(?:\S+: )?(?:error|usage|npm (?:error|ERR!)|No Python files found)\b.*", re.IGNORECASE | re.MULTILINE
+    rf"^(?:\S+: )?(?:error|usage|{node_output.ERROR}|No Python files found)\b.*", re.IGNORECASE | re.MULTILINE
 )
 _COUNTED_FAILURES = re.compile(
     r"\b[1-9]\d* (?:errors?|problems?|issues?|failed|failures?|findings?|violations?)\b", re.IGNORECASE

@@ -9,6 +9,7 @@ from urllib.parse import unquote
 
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.ecosystems import node_output
 
 Resolve = Callable[[str], str]
 """Returns the file of the repository that a printed path names; empty if there is none."""
@@ -19,10 +20,7 @@ _FOLDER_OF_COMMAND = re.compile(
     r"""|--manifest-path[ =]+["']?(\S+)/Cargo\.toml"""
 )
 _PACKAGE_OF_COMMAND = re.compile(r"""\s(?:--filter|-F|-w|--workspace|workspace)[ =]+["']?([^\s"';&|)]+)""")
-_IN_EACH_PACKAGE = re.compile(
-    r"\bp?npm\b[^|;&]*\s(?:-r|--recursive|--filter|-ws|--workspaces)\b|\b(?:turbo|lerna|nx|yarn workspaces)\s"
-    r"""|\b(?:cd|pushd) ["']?[$`{]|\s-execdir\s"""
-)
+_IN_EACH_PACKAGE = re.compile(node_output.IN_EACH_PACKAGE + r"""|\b(?:cd|pushd) ["']?[$`{]|\s-execdir\s""")
 _OCTAL = re.compile(rb"\\([0-3][0-7]{2}|.)")
 _ESCAPES = {b"t": b"\t", b"n": b"\n"}
 

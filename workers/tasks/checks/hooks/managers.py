@@ -4,6 +4,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from codeconvoy.workers.ecosystems import node_output
+
 
 @dataclass(frozen=True, slots=True)
 class HookManager:
@@ -43,7 +45,7 @@ MISSING_TOOL = re.compile(
     r"^\W*\S+: (?:(?:line )?\d+: )(?:exec: )?\S+: (?:command )?not found\s*$"  # a shell
     r"|^\W*(?:Executable `.*` not found|Cannot connect to the Docker daemon)"  # pre-commit
     r"|^\W*(?:Task failed to spawn: |.*\[ENOENT\]$|.* \(ENOENT\)\.$)"  # lint-staged
-    r"|^\W*npm (?:error|ERR!) code ENOTCACHED"  # npx
+    rf"|^\W*{node_output.NOT_INSTALLED}"
 )
 """Matches a line that reports a program which the sandbox lacks."""
 FAILED_HOOK = re.compile(r"^(?:- hook id:| *[✗✖🥊]) +(?!\d+ failed)(.+?)(?::|  .*| \(.*s\))?$", re.MULTILINE)

@@ -22,7 +22,6 @@ from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.merge.markers import has_conflict, new_marker, original_of, without_examples
 from codeconvoy.workers.merge.restoration import MARKED, Undoing
-from codeconvoy.workers.redact import OUT_OF_GIT
 
 _MAX_NAMED_CHARS = 1_200
 """The maximum length of the paths in a reason. A job cuts long reasons, and a command follows the paths."""
@@ -85,8 +84,8 @@ def objection_to(
     if collected.left_out:
         named = messages.listed(messages.with_reasons(collected.left_out))
         brief = _brief(named, len(collected.left_out))
-        has_secret = any(OUT_OF_GIT in why for why in collected.left_out.values())
-        message = messages.secret_message(named) if has_secret else messages.left_out_message(named)
+        describe = messages.secret_message if collected.has_secret else messages.left_out_message
+        message = describe(named)
         return Objection(f"these edits can't land: {brief}", message, is_final=True)
     if not has_work:
         summary = progress.summary.strip()[:MAX_QUOTE_CHARS]

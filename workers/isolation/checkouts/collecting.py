@@ -46,6 +46,8 @@ class Collected:
     """Files and folders that git ignores, without the contents of these folders."""
     untracked: Sequence[str] = ()
     """New files among the edits that the program has not added to git."""
+    has_secret: bool = False
+    """One of the files is left out because it holds a secret."""
 
 
 class Differences(NamedTuple):
@@ -54,6 +56,8 @@ class Differences(NamedTuple):
     changes: tuple[FileChange, ...]
     left_out: Mapping[str, str]
     """Files that can't be proposed, with the reason."""
+    has_secret: bool = False
+    """One of the files is left out because it holds a secret."""
 
 
 async def collect(work: CheckoutFiles, limit: int) -> Collected:
@@ -79,6 +83,7 @@ def _collect_files(work: CheckoutFiles, limit: int) -> Collected:
         },
         searched=frozenset(work.known.reads.searched - reads.keys() - edited),
         left_out={**edits.left_out, **_moved_submodules(work)},
+        has_secret=edits.has_secret,
         ignored=listing.ignored,
         untracked=[
             change.path for change in edits.changes if not (change.before or change.path in work.index.added)
@@ -109,6 +114,7 @@ async def _find_unusable_head(commits: OwnCommits) -> str:
 def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> Differences:
     edits: list[FileChange] = []
     left_out = dict(listing.left_out)
+    has_secret = False
     with Directory(work.path) as directory:
         touched = {
             path for path, status in listing.files.items() if not work.known.is_untouched(path, status)
@@ -135,12 +141,11 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
             if after == known:
                 if time.time_ns() - stat_result.st_ctime_ns > TICK_SECONDS * 10**9:
                     work.known.note_untouched({path: stat_result})
-            elif (
-                reason := listing.why_refused(path)
-                or reader.why_refused(path, after, content)
-                or work.secrets.why_refused(path, content)
-            ):
+            elif reason := listing.why_refused(path) or reader.why_refused(path, after, content):
                 left_out[path] = reason
+            elif reason := work.secrets.why_refused(path, content):
+                left_out[path] = reason
+                has_secret = True
             elif length > room:
                 left_out[path] = TOO_LARGE
             else:
@@ -151,7 +156,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
     edits += [
         FileChange(path, work.tree.files[path], None, None) for path in sorted(deleted - left_out.keys())
     ]
-    return Differences(tuple(edits), left_out)
+    return Differences(tuple(edits), left_out, has_secret)
 
 
 def mode_of(status: os.stat_result) -> Mode:

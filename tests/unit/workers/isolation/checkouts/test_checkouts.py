@@ -242,7 +242,7 @@ def test_an_agent_is_told_why_nothing_that_it_made_can_be_taken() -> None:
 
 @pytest.mark.parametrize(("why", "is_kept"), [(HOLDS_TOKEN, False), ("it is in a submodule", True)])
 def test_an_agent_is_promised_no_patch_of_a_file_with_a_secret(why: str, is_kept: bool) -> None:
-    made = Collected(1, (), {}, frozenset(), {"a.py": why})
+    made = Collected(1, (), {}, frozenset(), {"a.py": why}, has_secret=why == HOLDS_TOKEN)
     objection = objection_to(contexts.edit().task, EditWork(), Ended(Progress()), made, ())
     assert objection is not None
     assert ("as a patch" in objection.message, "are lost" in objection.message) == (is_kept, not is_kept)

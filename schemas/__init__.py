@@ -1,6 +1,6 @@
 """The contents of the logs: typed records, their encoding, topics and keys, and the two pure folds.
 
-Imports nothing else of codeconvoy. Only `encoding.registry`, a schema registry's client, uses the network.
+Imports nothing else of codeconvoy. Only `encoding.schema_registry` uses the network.
 """
 
 from codeconvoy.schemas.deprecated.modules import find_moved_modules

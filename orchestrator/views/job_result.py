@@ -28,8 +28,8 @@ from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
 from codeconvoy.workers.tasks.git.revert import Version, own_steps, reverted
 
-PARTLY_UNDONE = "A part of the job was undone"
-WHOLLY_UNDONE = "The job was undone"
+PARTLY_UNDONE_NOTE = "A part of the job was undone"
+WHOLLY_UNDONE_NOTE = "The job was undone"
 NAMED = 5
 """The files or jobs that a note names."""
 
@@ -230,7 +230,7 @@ async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = 
         notes = [f"{'A part of the' if changed else 'The'} goal was undone"] * was_undone
     else:
         was_undone = not numbers.isdisjoint(job_changes.undoes)
-        notes = job_changes.notes + [PARTLY_UNDONE if changed else WHOLLY_UNDONE] * was_undone
+        notes = job_changes.notes + [PARTLY_UNDONE_NOTE if changed else WHOLLY_UNDONE_NOTE] * was_undone
     if mixed := [path for path, file in changed.items() if file.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)

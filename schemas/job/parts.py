@@ -51,7 +51,7 @@ class Switches(Part, frozen=True, kw_only=True):
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):
-    """The submissions of a job, and their answer. The rules are in `replies`."""
+    """The submissions of a job, and their answer. The rules are in `submission_replies`."""
 
     first: Submission = Submission()
     """The submission that created the job."""

@@ -1,1 +1,1 @@
-"""Agents: models, rule sets, programs, and coding agents that work in a checkout."""
+"""The interface of agents, and those that need no checkout: models, rule sets and programs."""

@@ -17,7 +17,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 _PATHS_SHOWN = 3
 
 
-def why_over(
+def why_outdated(
     repo: pygit2.Repository,
     base: Base,
     lineage: Lineage,
@@ -25,7 +25,7 @@ def why_over(
     ref: str,
     may_conflict: bool = False,
 ) -> str:
-    """Return why a workspace has no pending work that the ref merges into.
+    """Return why the ref can't be merged into a workspace.
 
     Args:
         repo: the workspace's repository.
@@ -35,19 +35,6 @@ def why_over(
         ref: the commit that its ref names now.
         may_conflict: a conflict with the ref is resolved within the workspace.
     """
-    reason = _why_not_pending(repo, base, lineage, tip, ref)
-    return reason or why_outdated(repo, base, lineage, tip, ref, may_conflict)
-
-
-def why_outdated(
-    repo: pygit2.Repository,
-    base: Base,
-    lineage: Lineage,
-    tip: str | None,
-    ref: str,
-    may_conflict: bool = False,
-) -> str:
-    """Return why the ref can't be merged into a workspace. The arguments are those of `why_over`."""
     if dropped := _dropped_commit(repo, base, lineage, tip, ref):
         return f"{base.ref} no longer contains commit {dropped[:12]}, which {base.branch} builds on"
     if tip is not None and not may_conflict and (paths := conflicting_paths(repo, tip, ref)):
@@ -87,7 +74,8 @@ def why_unfit(base: Base, asked: Base) -> str:
     return ""
 
 
-def _why_not_pending(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
+def why_not_pending(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
+    """Return why a workspace has no pending work. The arguments are those of `why_outdated`."""
     published = lineage.published
     if published is None or base.branch == base.ref:
         return ""

@@ -15,7 +15,7 @@ from codeconvoy.workers.source_code.charset import as_utf_8
 _TOKEN = re.compile(r"\w+|[-+*/%<>=!&|^~?@]+")
 _BRANCHES = frozenset({"if", "elif", "else"})
 """These change when two new branches become one statement."""
-_DOCUMENTS = (".md", ".markdown", ".mdx", ".rst", ".adoc")
+_PROSE_SUFFIXES = (".md", ".markdown", ".mdx", ".rst", ".adoc")
 _NEARBY = 2
 """Edits with up to this many lines between them count as one, since joining often breaks lines anew."""
 _MAX_COMPARISONS = 100_000
@@ -56,7 +56,7 @@ def is_gone(change: TextChange, edited: TextChange, other_files: Iterable[TextCh
         [line for edit in theirs for line in edit.old], [line for edit in theirs for line in edit.new]
     )
     if Counter(whole.old) == Counter(whole.new):  # only the layout or the order has changed
-        return _distance(change.before, edited.after) < _distance(change.after, edited.after)
+        return _changed_lines(change.before, edited.after) < _changed_lines(change.after, edited.after)
     mine, own_code = _AgentEdits(edited, other_files), _added_code(whole)  # without what it has only moved
     if len(whole.old) * len(mine.inserted) > _MAX_COMPARISONS:
         return True
@@ -121,7 +121,9 @@ def _lines(path: str, content: bytes) -> list[_Line]:
     text = as_utf_8(content).decode(errors="replace")
     rows = text.split("\n")
     codes = (
-        [""] * len(rows) if path.lower().endswith(_DOCUMENTS) else without_comments(path, text).split("\n")
+        [""] * len(rows)
+        if path.lower().endswith(_PROSE_SUFFIXES)
+        else without_comments(path, text).split("\n")
     )
     lines = []
     for row, code in zip(rows, codes, strict=False):
@@ -156,5 +158,5 @@ def _prose(lines: Iterable[_Line]) -> Counter[str]:
     return Counter(word for line in lines for word in line.prose)
 
 
-def _distance(before: bytes, after: bytes) -> int:
+def _changed_lines(before: bytes, after: bytes) -> int:
     return sum(len(hunk.old) + len(hunk.new) for hunk in hunks(before, after))

@@ -4,12 +4,11 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 
-from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
+from codeconvoy.orchestrator.actions.project.local_commands import check_setup_of, local_commands, local_tree
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.whole_check import run_check
@@ -19,14 +18,7 @@ def check_commit(
     settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str
 ) -> CommandOutcome:
     """Run `prepare` and the check of a job from scratch, on a commit of the repository at `root`."""
-    setup = CheckSetup(
-        check=spec.check,
-        prepare=spec.prepare,
-        prepare_inputs=spec.prepare_inputs,
-        directory=spec.directory,
-        check_report=spec.check_report,
-        services=spec.services,
-    )
+    setup = check_setup_of(spec, spec.directory)
     commands = replace(local_commands(settings, setup, log), is_fresh=True)
     tree = local_tree(settings, str(root), commit)
     try:

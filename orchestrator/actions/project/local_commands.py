@@ -1,6 +1,8 @@
 """Runs commands without a fleet, in the sandbox that a worker with the same settings would give them."""
 
+from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree, read_commit
 from codeconvoy.workers.roles.sandboxes import preparations_of
@@ -10,6 +12,18 @@ from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:
     return read_commit(repository, ref, settings.cache, settings.submodule_hosts)
+
+
+def check_setup_of(job: JobSpec | JobDefaults, directory: str) -> CheckSetup:
+    """Return how a job, or every job of a project, is prepared and checked in a directory."""
+    return CheckSetup(
+        check=job.check,
+        prepare=job.prepare,
+        prepare_inputs=job.prepare_inputs,
+        directory=directory,
+        check_report=job.check_report,
+        services=job.services,
+    )
 
 
 def local_commands(settings: Settings, setup: CheckSetup, log: CommandLog) -> SnapshotCommands:

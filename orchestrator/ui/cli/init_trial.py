@@ -9,7 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, render_defaults
-from codeconvoy.orchestrator.actions.project.local_commands import local_commands
+from codeconvoy.orchestrator.actions.project.local_commands import check_setup_of, local_commands
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.command_text import abridged_log, readable
@@ -19,7 +19,6 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, join_commands
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.commands.outcome import OUTPUT_CHARS
 from codeconvoy.workers.tasks.checks.commands.passes import Reuse
 from codeconvoy.workers.tasks.checks.hooks.managers import manager_of
@@ -143,14 +142,7 @@ class SetupTrial:
         )
 
     def _commands(self, chosen: JobDefaults) -> SnapshotCommands:
-        setup = CheckSetup(
-            check=chosen.check,
-            prepare=chosen.prepare,
-            prepare_inputs=chosen.prepare_inputs,
-            directory=self.directory,
-            check_report=chosen.check_report,
-            services=chosen.services,
-        )
+        setup = check_setup_of(chosen, self.directory)
         return local_commands(self.settings, setup, abridged_log())
 
 

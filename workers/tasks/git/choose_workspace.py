@@ -20,7 +20,7 @@ from codeconvoy.schemas.proposals import WorkspaceAdopted
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.lifetime import why_discarded, why_outdated, why_over, why_unfit
+from codeconvoy.workers.git.lifetime import why_discarded, why_not_pending, why_outdated, why_unfit
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, ref_name
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -173,7 +173,11 @@ async def _continue(
     lineage = await access.lineage(view, source)
     # A pull request keeps its branch, so a conflict is resolved by a merge.
     merges = work.follows_ref and _has_pull_request(view)
-    over = await asyncio.to_thread(why_over, source.repo, view.base, lineage, tip, source.commit, merges)
+    over = await asyncio.to_thread(why_not_pending, source.repo, view.base, lineage, tip, source.commit)
+    if not over:
+        over = await asyncio.to_thread(
+            why_outdated, source.repo, view.base, lineage, tip, source.commit, merges
+        )
     if not over and view.published is not None and view.published.red_branch:
         red_tip = await asyncio.to_thread(branch_tip, source, view.published.red_branch)
         kept = (source.commit, *filter(None, [tip]))

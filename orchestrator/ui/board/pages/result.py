@@ -18,8 +18,8 @@ from codeconvoy.orchestrator.ui.board.pages.diff import (
 )
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.job_result import (
-    PARTLY_UNDONE,
-    WHOLLY_UNDONE,
+    PARTLY_UNDONE_NOTE,
+    WHOLLY_UNDONE_NOTE,
     JobChanges,
     read_job_changes,
     writer_of,
@@ -82,7 +82,7 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
         member.job_id: undo for member in changes.jobs if (undo := undone_files(member, changes.changes))
     }
     if job.job_id in undone:  # the page says more about that
-        notes = [note for note in notes if note not in (PARTLY_UNDONE, WHOLLY_UNDONE)]
+        notes = [note for note in notes if note not in (PARTLY_UNDONE_NOTE, WHOLLY_UNDONE_NOTE)]
     return ShownResult(
         diff=diff,
         is_reading=loaded is None and not unread,

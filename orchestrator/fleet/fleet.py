@@ -94,6 +94,10 @@ class Fleet:
         """The directory for mirrors of repositories."""
         return self.settings.cache
 
+    @property
+    def is_reading_archive(self) -> bool:
+        return any(fields.archive.is_reading for fields in self._projections.values() if fields.archive)
+
     def store(self, name: str) -> RedisStore:
         return RedisStore(self.redis, self.redis_prefix, state_name(name))
 

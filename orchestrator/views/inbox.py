@@ -39,9 +39,7 @@ from codeconvoy.schemas.job.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
-from codeconvoy.workers.runtime.projection.job_search import (
-    jobs_around,
-)
+from codeconvoy.workers.runtime.projection.job_search import jobs_around
 
 
 @dataclass(frozen=True)

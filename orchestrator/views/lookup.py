@@ -15,6 +15,7 @@ from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
+from codeconvoy.workers.runtime.projection.job_index import SUMMARY
 from codeconvoy.workers.runtime.projection.job_search import jobs_matching
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -303,11 +304,11 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     Raises:
         BadInput: the user has no job yet, or all jobs for the branch are somebody else's.
     """
-    if not (jobs := await projection.recent(ended=2)):
+    if not (job_ids := await projection.find([SUMMARY], 2)):
         raise BadInput("job", "there is no job yet", _SEE_JOBS)
     owner = current_owner()
-    if len(jobs) == 1 and own_jobs(jobs, owner):
-        return jobs
+    if len(job_ids) == 1 and (own := own_jobs(await projection.load(job_ids), owner)):
+        return own
     # libgit2 is slow to load.
     from codeconvoy.orchestrator.views.user_branch import jobs_in_view, jobs_of_current_branch
 

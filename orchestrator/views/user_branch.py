@@ -3,6 +3,7 @@
 Only repositories on this machine are asked, so that looking never waits for a network.
 """
 
+import asyncio
 import os
 from collections.abc import Sequence
 from contextlib import suppress
@@ -14,6 +15,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.git.comparison import compare_result
@@ -22,15 +24,13 @@ from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.git.trailers import text_of
 from codeconvoy.workers.runtime.projection.job_index import by_ref
-from codeconvoy.workers.runtime.projection.job_search import (
-    jobs_around,
-)
+from codeconvoy.workers.runtime.projection.job_search import with_workspaces
 from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
 
 _GIT_ERRORS = (pygit2.GitError, KeyError, ValueError, OSError)
 _COMMIT_CHARS = 12
 _LAST_JOBS = 5
-"""The jobs of a branch that lead to its result. The very last one may have been refused, or only plan."""
+"""The jobs of a branch whose workspaces are read whole."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,11 +166,25 @@ def repository_around(directory: Path) -> UserRepository:
 async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:
     """Return the recent jobs, and the user's last results for the branch in a directory, however old."""
     branch = repository_around(directory).current_branch()
-    latest: list[str] = []
-    for owner, ref in product((current_owner(), ""), (branch.name, "HEAD")):
-        found = await projection.find([by_ref(owner, branch.repository, ref)], _LAST_JOBS)
-        latest += found[:_LAST_JOBS]
-    return await jobs_around(projection, *await projection.load(latest))
+    owner = current_owner()
+    recent = await projection.recent()
+    # The index knows a repository and a ref only as their job has spelled them.
+    on_branch = await asyncio.to_thread(jobs_of_current_branch, own_jobs(recent, owner), directory)
+    latest = on_branch[:_LAST_JOBS]
+    latest += await _last_jobs(projection, by_ref(owner))
+    for name, ref in product((owner, ""), (branch.name, "HEAD")):
+        latest += await _last_jobs(projection, by_ref(name, branch.repository, ref))
+    return await with_workspaces(projection, recent, latest)
+
+
+async def _last_jobs(projection: Jobs, prefix: str) -> Sequence[JobState]:
+    """Return the last jobs with a prefix in the index, and more if they were all refused or only plan."""
+    count = _LAST_JOBS
+    while True:
+        jobs = await projection.load((await projection.find([prefix], count))[:count])
+        if len(jobs) < count or any(job.imported and job.spec and not job.spec.plan_only for job in jobs):
+            return jobs
+        count *= 2
 
 
 def jobs_of_current_branch(jobs: Sequence[JobState], directory: Path) -> list[JobState]:

@@ -11,18 +11,20 @@ from codeconvoy.orchestrator.admin.operations.forget import erase_states, look
 from codeconvoy.orchestrator.admin.operations.rebuild import rebuild
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.orchestrator.ui.cli import common
 from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.views.inbox import read_result_changes
 from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import AgentError, BadInput, ReadDenied
+from codeconvoy.schemas.errors import AgentError, BadInput, ReadDenied, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.bus.ranges import read_range
 from codeconvoy.workers.runtime.engine import archive
 from codeconvoy.workers.runtime.projection import archive_reader
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
@@ -96,6 +98,7 @@ def runner():
 
 @pytest.fixture
 def fleet(tmp_path, redis_url, prefix, monkeypatch, runner):
+    monkeypatch.setenv("CONVOY_OWNER", "ann")
     monkeypatch.setattr(archive, "IDLE_STATES", 1)
     monkeypatch.setattr(archive, "MIN_IDLE_STATES", 1)
     redis = open_redis(redis_url)
@@ -232,3 +235,42 @@ def test_the_list_of_jobs_is_filtered_by_owner_and_labels(fleet, old, runner, mo
     assert "team=a=b" in capsys.readouterr().out
     with pytest.raises(BadInput, match="--label"):
         listed(label=["team"])
+
+
+def test_an_old_job_whose_records_are_lost_is_an_error_and_no_wrong_state(fleet, old, runner, monkeypatch):
+    def without_first(reader, at, start, end):
+        return read_range(reader, at, start + 1, end)
+
+    monkeypatch.setattr(archive_reader, "read_range", without_first)
+    with pytest.raises(Unavailable, match=f"lacks records of '{old.job_id}'"):
+        runner.run(fleet.jobs().job(old.job_id))
+
+
+def test_a_command_says_that_it_waits_for_old_jobs(fleet, old, runner, monkeypatch):
+    notes = asyncio.Queue()
+
+    async def after_the_note(*arguments):
+        async with asyncio.timeout(30):
+            assert "Reading old jobs" in await notes.get()
+        async for record in read_range(*arguments):
+            yield record
+
+    async def story():
+        client = fleet.connect()
+        with common.noting_archive_reads(client):
+            assert await client.jobs().job(old.job_id) == old
+
+    monkeypatch.setattr(archive_reader, "read_range", after_the_note)
+    monkeypatch.setattr(common, "print_note", notes.put_nowait)
+    monkeypatch.setattr(common, "SILENT_SECONDS", 0.01)
+    runner.run(story())
+
+
+def test_an_old_job_is_the_default_after_the_recent_ones_were_forgotten(fleet, old, runner, monkeypatch):
+    async def story():
+        for job in await fleet.jobs().recent():
+            await erase_states(fleet.connect(), await look(fleet.connect(), job.spec.workspace))
+        assert await find_job(fleet.jobs(), None) == old
+
+    monkeypatch.chdir(fleet.repo)
+    runner.run(story())

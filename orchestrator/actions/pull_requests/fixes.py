@@ -217,10 +217,8 @@ async def plan_fix(
         if len(joined.encode()) <= MAX_MESSAGE_BYTES:
             texts[task_id] = joined
             sent.append(SentFeedback(key=item.key, task_id=task_id))
-    spec, wanted = (
-        plan_follow_up(await jobs_around(fleet.jobs(), workspaces=[work.view.name]), texts, by, usd),
-        work.link.settings,
-    )
+    spec = plan_follow_up(await jobs_around(fleet.jobs(), workspaces=[work.view.name]), texts, by, usd)
+    wanted = work.link.settings
     return replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
 
 

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.control import JobControl
 
 T = TypeVar("T")
+SILENT_SECONDS = 2.0
 _GAP = "  "
 
 
@@ -205,7 +206,8 @@ def with_fleet(
         async with connect(load_settings(), os.environ) as fleet:
             if not prepares:
                 await _check_partitions(fleet)
-            results.append(await work(fleet))
+            with noting_archive_reads(fleet):
+                results.append(await work(fleet))
 
     try:
         with (
@@ -216,6 +218,24 @@ def with_fleet(
     except RedisError as error:
         raise redis_unavailable(error) from error
     return results[0]
+
+
+@contextmanager
+def noting_archive_reads(fleet: Fleet) -> Iterator[None]:
+    """Say once why a command takes long, if it is replaying archived states."""
+
+    async def note() -> None:
+        while True:
+            await asyncio.sleep(SILENT_SECONDS)
+            if fleet.is_reading_archive:
+                print_note("Reading old jobs from Kafka…")
+                return
+
+    noting = asyncio.create_task(note())
+    try:
+        yield
+    finally:
+        noting.cancel()
 
 
 async def _check_partitions(fleet: Fleet) -> None:

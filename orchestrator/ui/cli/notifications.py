@@ -163,10 +163,16 @@ async def follow_detached(
 
 async def follow_all(fleet: Fleet, since: int, stop: asyncio.Event) -> None:
     notifier = Notifier(fleet, os.environ)
+    were_open: set[str] = set()
     while os.environ.get(VARIABLE) and not stop.is_set():
         await sleep_unless(stop, FLEET_POLL_SECONDS)
         with suppress(Unavailable, RedisError):  # the fleet reports its outages itself
-            for job in await fleet.jobs().recent():
+            projection = fleet.jobs()
+            jobs = list(await projection.recent())
+            # More jobs may have ended since the last look than count as recent.
+            jobs += await projection.load(were_open - {job.job_id for job in jobs})
+            were_open = {job.job_id for job in jobs if not job.ended}
+            for job in jobs:
                 if job.updated_at >= since:
                     notifier.update(job, is_new=True)
     await notifier.finish()

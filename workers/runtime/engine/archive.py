@@ -6,13 +6,12 @@
 If both exist, the first one counts.
 """
 
-import logging
 import zlib
 from abc import abstractmethod
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
@@ -35,8 +34,6 @@ S = TypeVar("S")
 Span = tuple[int, int]
 """The first offset of a range, and the one after its last."""
 ReadRange = Callable[[TopicPartition, int, int], AsyncIterator[Record]]
-
-logger = logging.getLogger(__name__)
 
 
 class ArchivingFold(FoldConsumer[S]):
@@ -108,9 +105,15 @@ def _joined(spans: Iterable[Span]) -> list[Span]:
     return joined
 
 
+class Replayed(NamedTuple):
+    fields: dict[str, bytes]
+    is_whole: bool
+    """The log still has every record that was folded into the state."""
+
+
 async def replay(
     fold: FoldConsumer[S], read: ReadRange, partition: int, wanted: Mapping[str, KeyOffsets]
-) -> dict[str, dict[str, bytes]]:
+) -> dict[str, Replayed]:
     """Fold the records of some keys again, without outputs, and return the fields of each state."""
     at = TopicPartition(fold.topic, partition)
     states = {key: fold.empty(key) for key in wanted}
@@ -123,13 +126,12 @@ async def replay(
                 with suppress(Undecodable):  # the engine has passed it, too
                     states[record.key], _ = fold.step(states[record.key], record, 0)
                     counts[record.key] += 1
-    fields = {}
+    replayed = {}
     for key, state in states.items():
-        if counts[key] < wanted[key].records:
-            logger.error("%s has lost records of %r: see `convoy doctor` for its retention", at.topic, key)
         dumped = fold.dump(key, fold.empty(key), state)
-        fields[key] = {name: value for name, value in dumped.items() if value is not None}
-    return fields
+        fields = {name: value for name, value in dumped.items() if value is not None}
+        replayed[key] = Replayed(fields, counts[key] >= wanted[key].records)
+    return replayed
 
 
 def differing_fields(

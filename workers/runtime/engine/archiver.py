@@ -1,5 +1,6 @@
 """Archives the idle states of one partition, and restores a state when its key gets a record."""
 
+import logging
 from collections.abc import AsyncIterator, Container, Iterable, Mapping, Sequence
 from typing import Any
 
@@ -30,6 +31,8 @@ GROWTH = 1.25
 """A sweep reads the whole hash, so the next one waits until the number of states has grown by this factor."""
 
 FieldChanges = dict[str, bytes | None]
+
+logger = logging.getLogger(__name__)
 
 
 class Archiver:
@@ -63,7 +66,9 @@ class Archiver:
             elif archived is not None:
                 wanted[key] = archived_in(archived).offsets
         restored: dict[str, bytes] = {}
-        for key, fields in (await replay(self._fold, self._log, self._partition, wanted)).items():
+        for key, (fields, is_whole) in (await replay(self._fold, self._log, self._partition, wanted)).items():
+            if not is_whole:  # a rebuild would reach the same state, and stopping would hold up all keys
+                logger.error("%s has lost records of %r: see `convoy doctor`", self._fold.topic, key)
             self._restored[key] = wanted[key], fields
             restored |= fields
 

@@ -46,6 +46,10 @@ class ArchiveReader:
         self._waiting = defaultdict[int, dict[str, KeyOffsets]](dict)
         self._reading = asyncio.Lock()
 
+    @property
+    def is_reading(self) -> bool:
+        return self._reading.locked()
+
     @cached_property
     def _log(self) -> ReadRange:
         return partial(read_range, self._bus.reader())
@@ -54,7 +58,7 @@ class ArchiveReader:
         """Return some fields of an archived state.
 
         Raises:
-            Unavailable: the log can't be read.
+            Unavailable: the log can't be read, or has lost records of the state.
             ReadDenied: this process has no right to read it.
         """
         fields: Mapping[str, bytes] = state.kept
@@ -78,8 +82,13 @@ class ArchiveReader:
                 raise
             except BusError as error:
                 raise Unavailable("Kafka", str(error), "See `convoy doctor`") from error
-            self._cache.update({(other, wanted[other]): fields for other, fields in replayed.items()})
-            return replayed[key]
+            for other, state in replayed.items():
+                if state.is_whole:
+                    self._cache[other, wanted[other]] = state.fields
+            if not replayed[key].is_whole:
+                remedy = "See `convoy doctor` for its retention. `convoy rebuild` continues without them"
+                raise Unavailable("Kafka", f"{self._fold.topic} lacks records of {key!a}", remedy)
+            return replayed[key].fields
 
 
 def _weigh(fields: Mapping[str, bytes]) -> int:

@@ -3,13 +3,14 @@
     ~j:JOB                  its summary
     ~t:TASK JOB             it has a task whose id begins so
     ~n:NAME RANK JOB        it has a task with this `id` of a job file
-    ~b:DIGEST RANK JOB      it works for this owner, repository and ref
+    ~b:DIGEST RANK JOB      it works for this owner, path and ref; with a URL or a commit, for this owner
     ~w:WORKSPACE JOB        it works in the workspace, or has carried changes into it or out of it
     ~c:ID JOB               it continues this job or task
 
 The entries are in the partition of their job. The latest job has the lowest rank.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 
 import msgspec
@@ -21,6 +22,7 @@ from codeconvoy.workers.runtime.store.partition_state import INDEX
 SUMMARY = f"{INDEX}j:"
 _END = "\x1f"
 _ID_CHARS = 8
+_COMMIT = re.compile("[0-9a-f]{40}")
 _LAST_MS = 16**11 - 1
 
 
@@ -44,8 +46,11 @@ def by_name(name: str) -> str:
     return f"{INDEX}n:{name}{_END}"
 
 
-def by_ref(owner: str, repository: str, ref: str) -> str:
-    digest = ids.sha256(ascii((owner, repository.rstrip("/"), ref.removeprefix("refs/heads/"))).encode())
+def by_ref(owner: str, repository: str = "", ref: str = "") -> str:
+    """A working directory leads to no URL or commit, so all such jobs of an owner share one prefix."""
+    is_branch = repository.startswith("/") and not _COMMIT.fullmatch(ref)
+    branch = (repository.rstrip("/"), ref.removeprefix("refs/heads/")) if is_branch else ()
+    digest = ids.sha256(ascii((owner, *branch)).encode())
     return f"{INDEX}b:{digest[:_ID_CHARS]}{_END}"
 
 

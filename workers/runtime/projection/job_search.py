@@ -44,10 +44,16 @@ async def jobs_matching(projection: Jobs, wanted: str) -> list[JobState]:
 
 async def jobs_around(projection: Jobs, *jobs: JobState, workspaces: Iterable[str] = ()) -> list[JobState]:
     """Return the recent jobs, these ones, and all jobs of their workspaces and of these; with families."""
+    return await with_workspaces(projection, await projection.recent(), jobs, workspaces)
+
+
+async def with_workspaces(
+    projection: Jobs, recent: Iterable[JobState], jobs: Iterable[JobState], workspaces: Iterable[str] = ()
+) -> list[JobState]:
+    """Do what `jobs_around` does, with recent jobs that are loaded already."""
     family = await with_families(projection, (), [job_index.SUMMARY + job.job_id for job in jobs])
     names = {*workspaces, *(job.spec.workspace for job in family if job.spec)}
-    known = [*family, *await projection.recent()]
-    return await with_families(projection, known, map(job_index.by_workspace, names))
+    return await with_families(projection, [*family, *recent], map(job_index.by_workspace, names))
 
 
 async def jobs_for_task(projection: Jobs, wanted: str) -> list[JobState]:

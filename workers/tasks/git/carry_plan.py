@@ -18,9 +18,7 @@ from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.git.new_commits import describe_new_commits
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
-from codeconvoy.workers.runtime.projection.job_search import (
-    with_families,
-)
+from codeconvoy.workers.runtime.projection.job_search import with_families
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git.kept_changes import KeptChange, KeptChanges, in_flight, is_displacement
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess

@@ -29,9 +29,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import parse_label
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
-from codeconvoy.workers.runtime.projection.job_search import (
-    with_families,
-)
+from codeconvoy.workers.runtime.projection.job_search import with_families
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.steering import Stopped

@@ -130,7 +130,7 @@ def _review(output: Output, *, has_jobs: bool) -> None:
 def _print_results(inboxes: Sequence[BranchInbox]) -> None:
     console = stdout()
     if (main := main_inbox(inboxes)) is None:
-        _print_row("jobs", "none of yours; `convoy jobs` lists all" if inboxes else "none")
+        _print_row("jobs", "none of yours is recent; `convoy jobs` lists all" if inboxes else "none")
         return
     others = list(other_lines([inbox for inbox in inboxes if inbox is not main], console.width))
     height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize

@@ -18,6 +18,8 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.tasks import EditWork, PublishWork, Task
+from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
+from tests.support.fakes.jobs import projection_of
 
 SPEC = JobSpec(repository="/r", workspace="w", goal="g")
 
@@ -93,3 +95,27 @@ def test_a_command_that_fails_or_hangs_is_reported(monkeypatch):
 def test_each_end_names_the_commands_for_its_work(status, publishing, commands):
     job = replace(job_with(publishing, PublishWork()), status=status, tally=Tally(changes=1))
     assert [command for _, command in job_commands(job)] == commands
+
+
+def test_a_fleet_notifies_of_every_end_if_many_jobs_end_at_once(monkeypatch):
+    job_ids = {f"j{number}" for number in range(RECENT_JOBS + 1)}
+    stop = asyncio.Event()
+    ended = set()
+    projections = [
+        asyncio.run(projection_of(*(replace(state, job_id=job_id) for job_id in job_ids)))
+        for state in (JobState(job_id="", facts=1), JobState(job_id="", facts=2, status=JobStatus.FAILED))
+    ]
+
+    def next_projection():
+        if len(projections) == 1:
+            stop.set()
+        return projections.pop(0)
+
+    async def send(self, notification, job):
+        ended.add(job.job_id)
+
+    monkeypatch.setenv("CONVOY_NOTIFY", "true")
+    monkeypatch.setattr(notifications, "FLEET_POLL_SECONDS", 0)
+    monkeypatch.setattr(Notifier, "_send", send)
+    asyncio.run(notifications.follow_all(SimpleNamespace(jobs=next_projection), 0, stop))
+    assert ended == job_ids

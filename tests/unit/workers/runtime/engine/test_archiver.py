@@ -79,9 +79,9 @@ def test_a_replay_skips_long_gaps_and_folds_neither_forgotten_nor_newer_records(
         "job": KeyOffsets().extended([2]).extended([4, far]),
         "other": KeyOffsets().extended([0, far + 2]),
     }
-    fields = asyncio.run(replay(FOLD, read, 0, wanted))
+    replayed = asyncio.run(replay(FOLD, read, 0, wanted))
     assert ranges == [(0, 5), (far, far + 3)]
-    assert header_in(fields["job"][job_field("job")]).facts == 3
+    assert header_in(replayed["job"].fields[job_field("job")]).facts == 3
 
 
 def test_a_state_that_keeps_coming_back_stays_until_it_is_abandoned():

@@ -1,0 +1,59 @@
+"""The jobs that commands without an id see, when other owners have run many since."""
+
+import asyncio
+
+import pytest
+
+from codeconvoy.orchestrator.views.user_branch import jobs_in_view
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.results import Imported
+from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
+from tests.support.fakes.jobs import projection_of
+from tests.support.samples.git_repos import repository
+
+IMPORTED = Imported(commit="c" * 40, files=())
+
+
+@pytest.fixture
+def repo(tmp_path, monkeypatch):
+    monkeypatch.setenv("CONVOY_OWNER", "ann")
+    return repository(tmp_path / "repo", {"notes": b""})
+
+
+def job(at, place, imported=IMPORTED, **fields):
+    return JobState(
+        job_id=f"{at:04}",
+        spec=JobSpec(repository=str(place), goal="g", **{"workspace": f"w{at}", "owner": "ann", **fields}),
+        imported=imported,
+        status=JobStatus.SUCCEEDED,
+        facts=1,
+        submitted_at=at,
+        updated_at=at,
+    )
+
+
+def seen(repo, *jobs):
+    others = [job(1_000 + number, repo, owner="bob") for number in range(RECENT_JOBS)]
+    projection = asyncio.run(projection_of(*jobs, *others))
+    return [one.submitted_at for one in asyncio.run(jobs_in_view(projection, repo)) if one.owner == "ann"]
+
+
+def test_only_the_last_results_of_a_long_history_are_read(repo):
+    assert seen(repo, *(job(at, repo) for at in range(50))) == [49, 48, 47, 46, 45]
+
+
+@pytest.mark.parametrize("fields", [{"plan_only": True}, {"imported": None}])
+def test_jobs_without_a_result_do_not_hide_an_earlier_one(repo, fields):
+    assert 0 in seen(repo, job(0, repo), *(job(at, repo, **fields) for at in range(1, 12)))
+
+
+def test_jobs_for_a_url_or_a_commit_are_found_by_their_owner(repo):
+    assert seen(repo, job(0, "https://forge.test/repo"), job(1, repo, ref="c" * 40)) == [1, 0]
+
+
+def test_a_recent_job_brings_its_whole_result_however_it_spells_the_repository(repo, tmp_path):
+    link = tmp_path / "link"
+    link.symlink_to(repo)
+    assert seen(repo, job(0, link, workspace="w"), job(2_000, link, workspace="w")) == [2_000, 0]

@@ -322,3 +322,12 @@ def test_edits_that_are_too_large_are_not_overwritten(place: CheckoutWorld) -> N
     assert move(checkout, 2).conflicts == dict.fromkeys(("run.sh", "new.py"), TOO_LARGE)
     assert checkout.snapshot == 1
     assert {path: (checkout.path / path).read_bytes() for path in large} == large
+
+
+def test_a_file_with_a_token_is_reported_as_a_secret(place: CheckoutWorld) -> None:
+    checkout = place.open()
+    assert not collect(checkout).has_secret
+    (checkout.path / "a.py").write_text("token = 'npm_" + "aB3dE6gH9jK2mN5pQ8sT1vW4yZ7cF0hL3nR6'\n")
+    collected = collect(checkout)
+    assert collected.left_out == {"a.py": HOLDS_TOKEN}
+    assert collected.has_secret

@@ -111,7 +111,7 @@ class _Year:
         )
         yield Figure("the board's first page", self._median(self._first_page), "s", how="with empty caches")
         if testbed.scale:
-            yield Figure("the list of all jobs", self._convoy("jobs"), "s")
+            yield Figure("the list of all jobs", self._convoy("jobs", "-o", "json"), "s")
 
     def _real_jobs(self, count: int) -> Iterator[Figure]:
         directory = self._testbed.directory

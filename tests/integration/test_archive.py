@@ -236,6 +236,13 @@ def test_the_list_of_jobs_is_filtered_by_owner_and_labels(fleet, old, runner, mo
     with pytest.raises(BadInput, match="--label"):
         listed(label=["team"])
 
+    monkeypatch.setattr(jobs_command, "RECENT_JOBS", 1)
+    jobs_command.jobs()
+    table = capsys.readouterr()
+    assert old.job_id[:8] not in table.out
+    assert f"1 of {len(fleet.goals)} jobs" in table.err
+    assert old.job_id in listed()
+
 
 def test_an_old_job_whose_records_are_lost_is_an_error_and_no_wrong_state(fleet, old, runner, monkeypatch):
     def without_first(reader, at, start, end):

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
     print_json,
+    print_note,
     print_table,
     stderr,
     stdout,
@@ -30,6 +31,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import parse_label
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
 from codeconvoy.workers.runtime.projection.job_search import with_families
+from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.steering import Stopped
@@ -62,7 +64,9 @@ def jobs(
         ),
     ] = None,
 ) -> None:
-    """List all jobs, the latest first, with how many of their goals are ready or applied.
+    """List jobs, the latest first, with how many of their goals are ready or applied.
+
+    The table has the open jobs and the last 100. JSON has all of them.
 
     ```sh
     convoy jobs
@@ -80,11 +84,13 @@ def jobs(
         )  # libgit2 is slow to load
 
         summaries = await fleet.jobs().summaries()
-        states = await fleet.jobs().load(
+        matching = [
             job_id
             for job_id, summary in summaries.items()
             if owner in (None, summary.owner) and labels <= set(summary.labels.items())
-        )
+        ]
+        shown = matching if output is Output.JSON else await _open_and_latest(fleet, matching)
+        states = await fleet.jobs().load(shown)
         inboxes = by_job(await read_inboxes(fleet, await with_families(fleet.jobs(), states)))
         views = await read_job_views(fleet, states)
         listed = [(view, goals_now(view, inboxes.get(view.job.job_id))) for view in views]
@@ -105,8 +111,16 @@ def jobs(
                 (*row, *_owner_cells(summaries[job.job_id])) for row, job in zip(rows, states, strict=True)
             ]
         print_table(names, rows, cut="about")
+        if len(shown) < len(matching):
+            print_note(f"These are {len(shown):,} of {len(matching):,} jobs. `-o json` lists all")
 
     with_fleet(work)
+
+
+async def _open_and_latest(fleet: Fleet, job_ids: list[str]) -> list[str]:
+    """Leave out the old jobs, each of which would be read from Kafka."""
+    open_ids = {job.job_id for job in await fleet.jobs().recent(ended=0)}
+    return job_ids[:RECENT_JOBS] + [job_id for job_id in job_ids[RECENT_JOBS:] if job_id in open_ids]
 
 
 def _owner_cells(summary: JobSummary) -> tuple[str, str]:

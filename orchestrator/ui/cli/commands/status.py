@@ -68,7 +68,7 @@ def status(
 ) -> None:
     """Show the result of your branch: which goals are ready, what needs you, and the next command.
 
-    The recent results of other branches and the fleet follow, a line each. `convoy jobs` lists older ones.
+    The recent results of other branches and the fleet follow, a line each.
 
     ```sh
     convoy status
@@ -130,7 +130,7 @@ def _review(output: Output, *, has_jobs: bool) -> None:
 def _print_results(inboxes: Sequence[BranchInbox]) -> None:
     console = stdout()
     if (main := main_inbox(inboxes)) is None:
-        _print_row("jobs", "none of yours is recent; `convoy jobs` lists all" if inboxes else "none")
+        _print_row("jobs", "none of yours is recent; `convoy jobs` lists others" if inboxes else "none")
         return
     others = list(other_lines([inbox for inbox in inboxes if inbox is not main], console.width))
     height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize

@@ -19,8 +19,10 @@ from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.schemas.votes import PERSON
 
-TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
-"""Default deadlines of a round."""
+TASK_SECONDS = 600
+"""The default deadline of a round, in seconds."""
+CODING_AGENT_SECONDS = 3_600
+"""The default deadline of a coding agent's round, in seconds."""
 CAMPAIGN_SECONDS = 365 * 86_400
 """The default deadline of a campaign, which ends by its budget or its lack of progress instead."""
 MAX_PARALLEL = 1_000

@@ -40,7 +40,9 @@ class Ballot(_Part, frozen=True, kw_only=True):
     task_id: str = ""
 
     def shortened(self, limit: int) -> "Ballot":
-        comments = self.comments[:limit] + _CUT * (len(self.comments) > limit)
+        comments = self.comments[:limit]
+        if len(self.comments) > limit:
+            comments += _CUT
         return msgspec.structs.replace(self, comments=comments)
 
     @property
@@ -84,7 +86,7 @@ def decide(ballots: Sequence[Ballot], quorum: int, has_arbiter: bool, *, is_veto
 
     If `is_vetoed`, the arbiter has rejected an earlier version, and no quorum can overrule that.
     """
-    approvals = sum(bool(ballot.approved) for ballot in ballots if not ballot.is_arbiter)
+    approvals = sum(1 for ballot in ballots if not ballot.is_arbiter and ballot.approved)
     arbitration = [ballot.approved for ballot in ballots if ballot.is_arbiter]
     if (approvals >= quorum and not is_vetoed) or any(arbitration):
         return Decision.ACCEPTED

@@ -40,7 +40,8 @@ async def poll(
     read: Callable[[], Awaitable[T | None]], pauses: Pauses, seconds: float, wake: asyncio.Event | None = None
 ) -> T | None:
     """Call `read` until it returns a value, or return None after `seconds`. Setting `wake` ends a pause."""
-    wake, clock = wake or asyncio.Event(), asyncio.get_running_loop().time
+    wake = wake or asyncio.Event()
+    clock = asyncio.get_running_loop().time
     deadline = clock() + seconds
 
     async def attempt() -> T | None:

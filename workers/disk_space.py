@@ -10,8 +10,10 @@ from typing import TypeVar
 
 from codeconvoy.schemas.errors import ConvoyError, DiskFull
 
-RESERVE_BYTES, RESERVE_FILES = 500 * 10**6, 10_000
-"""Space reserved for the broker and for running tasks. Below it, no new agent starts."""
+RESERVE_BYTES = 500 * 10**6
+"""The bytes reserved for the broker and for running tasks. With fewer free, no new agent starts."""
+RESERVE_FILES = 10_000
+"""The inodes reserved for the broker and for running tasks."""
 RESERVE_SHARE = 0.1
 """The most that a reserve takes of a small disk."""
 LAST_SHARE = 0.1

@@ -206,7 +206,9 @@ def spellings(secret: str) -> frozenset[str]:
 def _lowered(text: str) -> str:
     """Convert to lower case without moving any character: İ would become two."""
     lowered = text.lower()
-    return lowered if len(lowered) == len(text) else "".join(c.lower() if c.isascii() else c for c in text)
+    if len(lowered) == len(text):
+        return lowered
+    return "".join(c.lower() if c.isascii() else c for c in text)
 
 
 def _spots(needles: Sequence[str], lowered: str) -> list[int]:

@@ -25,7 +25,8 @@ class RunningTimeLoop(asyncio.SelectorEventLoop):
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._read_at = self._elapsed = clock()
+        self._read_at = clock()
+        self._elapsed = self._read_at
         super().__init__()
         self._tick()
 

@@ -75,10 +75,12 @@ class RenewedToken:
         try:
             token = self._obtain()
         except Unavailable as error:
-            self._latest, self._until = error, self._clock() + FAILURE_SECONDS
+            self._latest = error
+            self._until = self._clock() + FAILURE_SECONDS
         else:
             add_secret(token)
-            self._latest, self._until = token, self._clock() + self._seconds
+            self._latest = token
+            self._until = self._clock() + self._seconds
 
 
 def command_token(

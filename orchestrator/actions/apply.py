@@ -242,7 +242,9 @@ class PendingApply:
     def _title(self) -> str:
         joined = {job.job_id for job in self.changes.joined}
         title = result_title(next(job for job in self.changes.jobs if job.job_id not in joined), title_of)
-        prefix = ("Undo: " if self.is_undone else "Undo a part of: ") if self._only_undoes else ""
+        prefix = ""
+        if self._only_undoes:
+            prefix = "Undo: " if self.is_undone else "Undo a part of: "
         return trailers.one_line(prefix + title, trailers.MAX_SUBJECT)
 
     @property

@@ -125,7 +125,12 @@ class Leftovers:
         )
         has_work = bool(changed) or task.role not in self.without_drafts
         has_fault = has_work and not task.is_confirmation
-        feedback = unit.reason if taken_back else "".join(task.feedback[-1:] if has_fault else ())
+        if taken_back:
+            feedback = unit.reason
+        elif has_fault:
+            feedback = "".join(task.feedback[-1:])
+        else:
+            feedback = ""
         progress = RetriedTask(
             index=0,
             continues=(task.task_id, *task.continues) if has_work else (),

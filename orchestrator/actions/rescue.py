@@ -82,7 +82,9 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     task_id = task.rescue_id
     known = await fleet.workspaces().round(task.workspace, task_id)
     # A draft that has failed the check may pass on a later head.
-    round_ = max(1, known.number + bool(known.answer and known.answer.check_output))
+    round_ = max(1, known.number)
+    if known.answer and known.answer.check_output:
+        round_ = max(1, known.number + 1)
     await writer.append(writer.of_round(task.workspace, "", task_id, round_, proposed))
     answer = await wait_for_answer(fleet, task.workspace, task_id, round_, ANSWER_SECONDS)
     if answer is None:

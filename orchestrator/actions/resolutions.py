@@ -34,7 +34,8 @@ def take(opened: LoadedConflict, *, ours: bool) -> Proposed:
             chosen[clash.path] = side.get(clash.path)
         else:
             entry = Entry(blob=blob_id(content), mode=clash.mode)
-            chosen[clash.path], contents[entry.blob] = entry, content
+            chosen[clash.path] = entry
+            contents[entry.blob] = content
     return _proposal(opened, chosen, contents)
 
 
@@ -68,7 +69,8 @@ def choose(opened: LoadedConflict, choice: Choice, *, force: bool = False) -> Pr
         if against:
             raise BadInput(clash.path, "; ".join(against), "Correct it, or take it as it is with --force")
         entry = Entry(blob=blob_id(content), mode=clash.mode)
-        chosen[clash.path], contents[entry.blob] = entry, content
+        chosen[clash.path] = entry
+        contents[entry.blob] = content
     return _proposal(opened, chosen, contents)
 
 

@@ -122,7 +122,9 @@ async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:
         offset = next((file.offset for file in reversed(versions) if file.entry == edit.base), IN_GIT)
         edits[index] = replace(edit, found_at=offset)
     # The user has taken over what they asked of the agent. The retry itself adds a message in two cases.
-    delivered = task.last_message + (state.question is not None or state.status is TaskStatus.DONE)
+    delivered = task.last_message
+    if state.question is not None or state.status is TaskStatus.DONE:
+        delivered += 1
     result = draft.result if isinstance(draft.result, Worked) else Worked()
     draft = replace(
         draft,
@@ -155,7 +157,9 @@ async def _read_draft(fleet: Fleet, state: TaskState) -> tuple[StoredResult, Pro
     if await activities.read([task.task_id]):
         raise Unavailable("agent", f"it has not stopped within {STOP_SECONDS:.0f} s", "Try again in a moment")
     stored = await latest_draft(fleet.records(), task)
-    round_ = task.round + (state.status is TaskStatus.DONE)  # a round that has not landed
+    round_ = task.round
+    if state.status is TaskStatus.DONE:
+        round_ += 1  # a round that has not landed
     if stored is not None and isinstance(draft := stored.proposal.payload, Proposed):
         record = stored.proposal
         is_finished = state.status is TaskStatus.DONE and not stored.edited_by

@@ -119,7 +119,9 @@ def _command_for(
     """
     check_text(text)
     job_id, task_id = state.task.job_id, state.task.task_id
-    question = (state.question.number if state.question else 1) if is_answer else 0
+    question = 0
+    if is_answer:
+        question = state.question.number if state.question else 1
     with_message(state, MessageSent(task_id=task_id, text=text, by=by, question=question))
     if is_answer:
         return AnswerCommand(job_id=job_id, task_id=task_id, text=text, by=by, question=question)

@@ -92,7 +92,8 @@ def make_job(
     _check_names(options)
     until, plan, numbers = options.get("until"), options.get("plan", False), options.get("issue")
     if until is not None:
-        check_campaign(goals, until, "--plan" if plan else "--issue" if numbers else "")
+        issue_flag = "--issue" if numbers else ""
+        check_campaign(goals, until, "--plan" if plan else issue_flag)
     if workspace := options.get("workspace", ""):
         check_workspace(workspace)
     file, defaults = project or find_defaults(here, find_root(here))

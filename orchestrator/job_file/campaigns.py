@@ -9,8 +9,10 @@ from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JobSpec
 from codeconvoy.schemas.roles import Role
 
 MAX_PILOT = 100
-MAX_FINDER_CHARS, MAX_GOAL_CHARS = 4_000, 100_000
-"""Each task of a campaign carries both, beside its problems."""
+MAX_FINDER_CHARS = 4_000
+"""The most characters in a finder's command. Each task of a campaign carries it."""
+MAX_GOAL_CHARS = 100_000
+"""The most characters in a campaign's goal. Each task carries it, beside its problems."""
 
 
 def as_campaign(spec: JobSpec, until: str, agents: tuple[str, ...]) -> JobSpec:

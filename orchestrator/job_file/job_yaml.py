@@ -158,7 +158,10 @@ def _check_events(text: str) -> None:
             raise BadInput(
                 "job", f"it uses an alias, *{event.anchor} (line {_line(event)})", "Write the value out"
             )
-        depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
+        if isinstance(event, yaml.CollectionStartEvent):
+            depth += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            depth -= 1
         if depth > MAX_DEPTH:
             raise BadInput("job", f"it nests deeper than {MAX_DEPTH} levels", "Use the fields of a job file")
 

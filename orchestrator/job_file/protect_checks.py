@@ -7,8 +7,10 @@ from codeconvoy.schemas.globs import compile_globs, matches
 from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.job_spec import JobSpec, TaskKind
 
-MAX_GLOBS, MAX_GLOB_CHARS = 200, 500
-"""The limits are low, because each task and each proposal carries the globs."""
+MAX_GLOBS = 200
+"""The most globs of protected paths. It is low, because each task and each proposal carries them."""
+MAX_GLOB_CHARS = 500
+"""The most characters in one glob."""
 
 
 def protect_problems(spec: JobSpec) -> Iterator[BadInput]:

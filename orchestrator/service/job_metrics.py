@@ -249,7 +249,7 @@ class JobMetrics(Collector, Observer[JobState]):
         yield GaugeMetricFamily(
             "convoy_jobs_nearly_out_of_budget",
             f"Jobs that have not ended and have used {NEARLY:.0%} of their budget",
-            sum(job.budget_used >= NEARLY for job in jobs),
+            sum(1 for job in jobs if job.budget_used >= NEARLY),
         )
 
 

@@ -35,7 +35,7 @@ class Attention:
 
     def __len__(self) -> int:
         listed = self.questions, self.decisions, self.conflicts, self.failed
-        return sum(map(len, listed)) + self.is_stranded + self.has_pilot
+        return sum(map(len, listed)) + sum(1 for applies in (self.is_stranded, self.has_pilot) if applies)
 
 
 async def is_rescued(fleet: Fleet, state: TaskState) -> bool:

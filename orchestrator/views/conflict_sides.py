@@ -91,7 +91,11 @@ def deleted_by(opened: LoadedConflict, clash: Clash) -> Side | None:
     if clash.sides is not None:  # it may have another name there
         return None
     is_ours, is_theirs = clash.path in opened.sides.ours, clash.path in opened.sides.theirs
-    return None if is_ours == is_theirs else Side.THEIRS if is_ours else Side.OURS
+    if is_ours == is_theirs:
+        return None
+    if is_ours:
+        return Side.THEIRS
+    return Side.OURS
 
 
 def side_diffs(clash: Clash, context: int = 1) -> Iterator[tuple[Side, Sequence[str]]]:

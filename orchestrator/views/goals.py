@@ -281,7 +281,8 @@ def _goal(unit: Unit, tasks: Sequence[TaskView]) -> GoalView:
     authors = [task for task in tasks if task.state.task.task_id in author_ids]
     helpers = [task for task in tasks if task.state.task.task_id not in author_ids]
     first = authors[0].state.task if authors else None
-    title = f"Tests for {unit.path}" if unit.is_test else unit.path or first_line(first.goal if first else "")
+    first_goal = first.goal if first else ""
+    title = f"Tests for {unit.path}" if unit.is_test else unit.path or first_line(first_goal)
     is_open = any(task.state.status.is_open for task in tasks)
     standing = _open_standing(authors, helpers) if is_open else _final_standing(unit, authors)
     if first is not None and (carried := first.carried) is not None:
@@ -379,7 +380,7 @@ def _describe_landing(authors: Sequence[TaskView], files: int) -> str:
     merged = next((task for task in authors if task.history.was_merged), None)
     # Among the many tasks of files or of a campaign, the other side is not worth a search.
     if merged is None or merged.state.task.path or merged.state.task.terms.quota:
-        return counted(files, "file") + ", merged" * (merged is not None)
+        return counted(files, "file") + ("" if merged is None else ", merged")
     own = merged.state
     earlier = (
         other

@@ -90,7 +90,7 @@ class JobChanges:
         if lacking := self.not_carried:
             notes.insert(0, f"Work was {lacking}")
         published = self.workspace.published.change if self.workspace and self.workspace.published else 0
-        if withheld := sum(change.number > published for change in self.own):
+        if withheld := sum(1 for change in self.own if change.number > published):
             notes.append(f"The result branch lacks {counted(withheld, 'change')}: convoy publish {short}")
         return notes
 
@@ -227,10 +227,13 @@ async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = 
         was_undone = any(
             change.number in undone.get(file.path, ()) for change in own for file in change.files
         )
-        notes = [f"{'A part of the' if changed else 'The'} goal was undone"] * was_undone
+        undone_part = "A part of the goal" if changed else "The goal"
+        notes = [f"{undone_part} was undone"] if was_undone else []
     else:
         was_undone = not numbers.isdisjoint(job_changes.undoes)
-        notes = job_changes.notes + [PARTLY_UNDONE_NOTE if changed else WHOLLY_UNDONE_NOTE] * was_undone
+        notes = list(job_changes.notes)
+        if was_undone:
+            notes.append(PARTLY_UNDONE_NOTE if changed else WHOLLY_UNDONE_NOTE)
     if mixed := [path for path, file in changed.items() if file.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)

@@ -182,7 +182,7 @@ class JobView:
     def files_approved(self) -> tuple[int, int]:
         changed = set().union(*self.files_changed.values())
         units = [unit for unit in self.job.units.values() if not unit.is_test and unit.path in changed]
-        return sum(unit.reviewed >= 0 for unit in units), len(units)
+        return sum(1 for unit in units if unit.reviewed >= 0), len(units)
 
     @property
     def tests(self) -> KeptTests:

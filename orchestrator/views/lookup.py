@@ -244,7 +244,8 @@ def job_families(jobs: Sequence[JobState]) -> list[list[JobState]]:
     families, left = [], set(by_id)
     for first in sorted(by_id.values(), key=_age, reverse=True):
         if first.job_id in left:
-            member_ids, pending = {first.job_id}, [first.job_id]
+            member_ids = {first.job_id}
+            pending = [first.job_id]
             while pending:
                 new = links[pending.pop()] - member_ids
                 member_ids |= new

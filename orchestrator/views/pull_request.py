@@ -85,7 +85,8 @@ class WorkspaceReport:
                 subject = (spec.until, spec.goal) if spec.until else (task.role, task.path, task.goal)
                 names = (*task_ids(task), subject) if spec.retry.job or spec.until else task_ids(task)
                 origin = next((origins[name] for name in names if name in origins), task.task_id)
-                origins[task.task_id] = origins[subject] = origin
+                origins[task.task_id] = origin
+                origins[subject] = origin
                 if (before := goals.get(origin)) is not None:
                     # A failed follow-up does not undo the work that was done before.
                     is_kept = before.state.is_done and not (spec.until or task.carried)

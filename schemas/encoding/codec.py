@@ -227,7 +227,8 @@ class Codec:
     def _header(self, record: Record) -> bytes:
         """Return the record's header. Tasks of an unregistered role use single-object encoding."""
         kind = type(record)
-        id_ = self._ids.get((kind, record.role if isinstance(record, Task) else "")) if self._ids else None
+        role = record.role if isinstance(record, Task) else ""
+        id_ = self._ids.get((kind, role)) if self._ids else None
         return self._markers[kind] if id_ is None else _CONFLUENT + id_.to_bytes(4, "big")
 
     def _read_header(self, value: bytes) -> tuple[_WriterSchema, int]:
@@ -315,7 +316,8 @@ def _tag(plain: dict[str, Any], fields: tuple[str, ...]) -> None:
             continue
         tag, inner = branch
         inner[_TAG] = tag
-        plain[name] = plain = inner
+        plain[name] = inner
+        plain = inner
 
 
 def _untag(plain: dict[str, Any], fields: tuple[str, ...]) -> None:

@@ -77,7 +77,7 @@ def field_of(spec: JobSpec, field: str) -> str:
 def _import(
     step: Step, files: tuple[str, ...], paths: tuple[str, ...], *, chooses_workspace: bool = False
 ) -> None:
-    ordinal = int(step.job.imported is not None)
+    ordinal = 0 if step.job.imported is None else 1
     work = _import_work(step, files, paths, chooses_workspace=chooses_workspace)
     step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)
 
@@ -240,7 +240,8 @@ def _begin(step: Step, imported: Imported) -> None:
     specs = planned_tasks(step.spec, imported, step.job.planned)
     if (error := unplannable(specs)) is None:
         if step.spec.plan_only:
-            step.ends(JobStatus.SUCCEEDED, f"planned {len(specs)} task{'s' * (len(specs) > 1)}")
+            noun = "tasks" if len(specs) > 1 else "task"
+            step.ends(JobStatus.SUCCEEDED, f"planned {len(specs)} {noun}")
         elif not start_preflight(step):
             start_units(step, specs, frozenset(imported.files))
             order_tasks(step, specs)

@@ -160,7 +160,8 @@ def on_delayed(step: Step, fact: TaskDelayed) -> None:
     state = current(step, fact.task_id, fact.round)
     if state is None:
         return
-    state, begun = step.trouble(state, fact.reason), state.merge
+    begun = state.merge
+    state = step.trouble(state, fact.reason)
     is_merge = state.status is TaskStatus.MERGING and begun is not None and begun.merge.number == fact.merge
     if is_merge and not state.wait.is_delayed:
         wait = state.wait.updated(is_delayed=True, reminders=0)

@@ -20,12 +20,14 @@ def escalate(step: Step, state: TaskState, reason: Reason) -> bool:
     """Dispatch a task to the stronger role, with all rounds again. Return whether it could be escalated."""
     if not can_escalate(step, state):
         return False
-    task, is_held = state.task, state.status is TaskStatus.HELD  # then its next round is open already
+    task = state.task
+    is_held = state.status is TaskStatus.HELD  # then its next round is open already
+    free_rounds = task.round - 1 if is_held else task.round
     state = replace(
         state,
         task=replace(task, role=step.spec.escalate, terms=replace(task.terms, was_questioned=False)),
         control=state.control.updated(escalated_from=task.role),
-        extra_rounds=state.extra_rounds.updated(free=task.round - is_held, overtaken=0),
+        extra_rounds=state.extra_rounds.updated(free=free_rounds, overtaken=0),
         troubles=(),
     )
     feedback = TakenOver(task.role, reason)

@@ -45,12 +45,13 @@ def follow_up(
             )
         )
         has_fault = state.status is not TaskStatus.DONE and not task.is_confirmation
+        feedback = "".join(work.feedback[-1:])[:MAX_REASON_CHARS] if has_fault else ""
         retried = RetriedTask(
             index=index,
             continues=(task.task_id, *work.continues),
             messages=work.messages,
             is_carrying=work.carried is not None and state.status is not TaskStatus.DONE,
-            feedback="".join(work.feedback[-1:])[:MAX_REASON_CHARS] * has_fault,
+            feedback=feedback,
         )
         continued.append(with_veto(job, state, retried))
     retry = Retry(

@@ -47,7 +47,8 @@ def carry_answers(job: JobState, states: Iterable[TaskState]) -> tuple[CarriedAn
 
 def _fitted(answers: Sequence[TaskAnswer]) -> tuple[TaskAnswer, ...]:
     """Shorten the longest answers until all of them fit."""
-    room = share = MAX_ANSWERS_BYTES
+    room = MAX_ANSWERS_BYTES
+    share = MAX_ANSWERS_BYTES
     for count, size in enumerate(sorted(len(answer.text.encode()) for answer in answers)):
         share = room // (len(answers) - count)
         if size > share:

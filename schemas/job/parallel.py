@@ -43,7 +43,7 @@ def limit_agents(step: Step) -> None:
     free = max(0, parallel - len(working)) if parallel else len(queue)
     # Only the head of the queue is looked at, so that a fact costs no more in a large job.
     head: list[str] = []
-    while queue and len(head) < free + is_paced * FEW_GOALS:
+    while queue and len(head) < free + (FEW_GOALS if is_paced else 0):
         if step.tasks[task_id := queue.pop(0)].status is TaskStatus.WAITING:
             head.append(task_id)
     unpaid = _pace(step, working, head) if is_paced and step.job.ends_as is None else frozenset()

@@ -41,7 +41,9 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
     if state.author:
         step.move(state, TaskEvent.LANDED, result=Worked(is_test=True), former=former, reason="", troubles=())
         return
-    earlier, approval = state.acceptance, state.discussion.approval  # set if a conflict followed a release
+    # Both are set if a conflict followed a release.
+    earlier = state.acceptance
+    approval = state.discussion.approval
     acceptance = Acceptance(
         held=HeldProposal(proposal=answer.held, snapshot=answer.change),
         round=earlier.round if earlier else state.task.round,

@@ -108,7 +108,8 @@ class ReviewedFile(Subject):
         if unit.untested or (tester is None and not roles):
             return False
         if not unit.is_test and (cause := self._known_obstacle()):
-            self._unit, self._note = replace(unit, untested=cause), f"no tests written: {cause}"
+            self._unit = replace(unit, untested=cause)
+            self._note = f"no tests written: {cause}"
             return False
         if tester is None:
             self.write_tests(roles[0])
@@ -194,7 +195,8 @@ class ReviewedFile(Subject):
 
     def _drop_tests(self, cause: str) -> None:
         """Revert the tests that were written for the file. The file itself stays."""
-        unit = self._unit = replace(self._unit, untested=cause)
+        unit = replace(self._unit, untested=cause)
+        self._unit = unit
         if self.step.tasks[unit.tester].changed:
             self._revert((unit.tester,), (unit.test_path,), f"tests dropped: {cause}")
         elif unit.is_test:

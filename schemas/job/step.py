@@ -151,7 +151,10 @@ class Step:
         number = before.number if before else len(self.units)
         unit = msgspec.structs.replace(unit, number=number, **fields)
         self.units.put(unit.unit_id, unit)
-        self.open_units += (not unit.stage.ended) - (before is not None and not before.stage.ended)
+        if before is not None and not before.stage.ended:
+            self.open_units -= 1
+        if not unit.stage.ended:
+            self.open_units += 1
         if unit.stage.ended:
             for task_id in filter(None, (*unit.authors, unit.tester)):
                 self.affected += self.tasks[task_id].dependencies.dependants
@@ -165,7 +168,10 @@ class Step:
         turn = before.turn if before else self._take_turn(state.task)
         self.tasks.put(task_id, msgspec.structs.replace(state, number=number, turn=turn))
         was_open = before is not None and before.status.is_open
-        self.open_tasks += state.status.is_open - was_open
+        if was_open:
+            self.open_tasks -= 1
+        if state.status.is_open:
+            self.open_tasks += 1
         if not state.status.is_open:
             self.affected += state.dependencies.dependants
         if state.status.is_open and (before is None or before.deadline != state.deadline):
@@ -191,7 +197,12 @@ class Step:
             return None
         if reason is not None:
             fields.update(reason=str(reason), coded_reason=None if isinstance(reason, str) else reason)
-        deadline = NEVER if status in _WAITS_FOR_TASKS else self.no_deadline_yet if status.is_open else 0
+        if status in _WAITS_FOR_TASKS:
+            deadline = NEVER
+        elif status.is_open:
+            deadline = self.no_deadline_yet
+        else:
+            deadline = 0
         moved = msgspec.structs.replace(state, status=status, deadline=deadline, **fields)
         self.put_task(moved)
         return moved
@@ -261,7 +272,7 @@ class Step:
             veto = Ballot(
                 voter=earlier.rejected_by, approved=False, comments=earlier.rejection, is_arbiter=True
             )
-            discussion = Discussion(votes=(veto,) * bool(veto.voter))
+            discussion = Discussion(votes=(veto,) if veto.voter else ())
             state = msgspec.structs.replace(state, changed=earlier.changed, discussion=discussion)
             if earlier.is_done:
                 conversation = state.conversation.updated(delivered=task.last_message)

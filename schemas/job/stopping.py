@@ -43,7 +43,8 @@ def on_stop_requested(step: Step, state: TaskState, request: StopRequested) -> N
     author = author_of(step, state)
     if not author.status.is_open or author.is_stopped:
         return
-    reason = (f"stopped by {request.by}" + f" ({request.reason})" * bool(request.reason))[:MAX_REASON_CHARS]
+    explanation = f" ({request.reason})" if request.reason else ""
+    reason = f"stopped by {request.by}{explanation}"[:MAX_REASON_CHARS]
     helpers = author.acceptance.tasks if author.acceptance else ()
     for task_id in (author.task.task_id, *helpers):  # the author first, or its review would go on
         if step.tasks[task_id].status.is_open:

@@ -57,7 +57,9 @@ def _check_recipient(state: TaskState, sent: MessageSent) -> None:
         reason = f"task {task.task_id} of role {task.role} is not the author of a change"
         raise BadInput("task_id", reason, "Only authors take messages: `convoy tasks` lists them")
     if sent.question and (question is None or question.number != sent.question):
-        reason = f"task {task.task_id} has no open question" + f" {sent.question}" * (question is not None)
+        reason = f"task {task.task_id} has no open question"
+        if question is not None:
+            reason += f" {sent.question}"
         raise BadInput("question", reason, "It may be answered already. `convoy tell` sends a message anyway")
     can_resume = state.is_stopped and not state.is_blocked
     if question is None and not can_resume and state.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED):

@@ -158,7 +158,7 @@ class CommandAgent(Agent):
         raise AgentError(f"{self._argv[0]}: its output has none of {fields}")
 
     def _content(self, edit: ProgramEdit, base: bytes | None) -> bytes | None:
-        content_fields = (edit.content is not None) + (edit.content_base64 is not None) + edit.delete
+        content_fields = [edit.content is not None, edit.content_base64 is not None, edit.delete].count(True)
         if content_fields != 1:
             raise AgentError(
                 f"{self._argv[0]}: the edit of {edit.path!r} needs one of content, content_base64, delete"

@@ -112,10 +112,11 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
     if verdict.is_repeat or not isinstance(proposed, Proposed):
         return answered
     own = offset if proposed.dequeues == NOT_QUEUED else proposed.dequeues
+    unlanded = conflict.proposal if conflict else own
     return msgspec.structs.replace(
         answered,
         result=proposed.result,
-        proposal=offset if has_landed else conflict.proposal if conflict else own,
+        proposal=offset if has_landed else unlanded,
         changed=tuple(changed.path for changed in verdict.changed[:MAX_FILES]),
         merged_by=proposed.merge.strategy if proposed.merge and has_landed else None,
         rules=proposed.rules if has_landed else (),

@@ -42,7 +42,8 @@ def _read_npm(settings: ToolSettings) -> None:
     values = {key: value.strip("\"'") for key, value in ASSIGNMENT.findall(text)} | variables
     settings.add_certificates(values.get("cafile", ""))
     if not settings.proxy and "://" in (proxy := values.get("https-proxy") or values.get("proxy", "")):
-        settings.proxy, settings.no_proxy = proxy, values.get("noproxy", "")
+        settings.proxy = proxy
+        settings.no_proxy = values.get("noproxy", "")
     kept = settings.select(values, (), _NPM_OPTIONS)
     for key, url in values.items():
         if key.rpartition(":")[2] == "registry":

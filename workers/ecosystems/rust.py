@@ -83,9 +83,8 @@ def _read_cargo(settings: ToolSettings) -> None:
     for name, registry in registries.items():
         stored = (registry | logins.get("registries", {}).get(name, {})).get("token", "")
         token = settings.environment.get(f"CARGO_REGISTRIES_{variable_name(name)}_TOKEN", stored)
-        entry = kept.setdefault("registries", {})[name] = settings.select(
-            registry, _CARGO_SOURCES, ["protocol"], token
-        )
+        entry = settings.select(registry, _CARGO_SOURCES, ["protocol"], token)
+        kept.setdefault("registries", {})[name] = entry
         if token:  # without any token, Cargo sends no request to a registry that requires one
             entry |= {"token": "added-by-the-worker", "credential-provider": "cargo:token"}
     if kept:

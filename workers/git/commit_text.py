@@ -119,7 +119,7 @@ def _excerpt(paragraphs: list[str]) -> str:
     kept, room = "", MAX_EXCERPT_CHARS
     for paragraph in paragraphs:
         sentences = _SENTENCE_END.split(paragraph)
-        fitting = sum(length <= room for length in accumulate(map(len, sentences)))
+        fitting = sum(1 for length in accumulate(map(len, sentences)) if length <= room)
         text = " ".join(sentences[:fitting])
         is_in_list = _ITEM.match(paragraph) and _ITEM.match(kept.rpartition("\n")[2])
         kept += ("\n" if is_in_list else "\n\n") + (text if _ITEM.match(text) else _wrapped(text))

@@ -24,8 +24,10 @@ from codeconvoy.workers.git.source import common_directory
 
 MAX_BYTES = 10 * 1024**3
 """Size of all copies above which the least recently used ones are removed."""
-MIN_SECONDS, MAX_SECONDS = 24 * 3600, 14 * 24 * 3600
-"""An unused copy stays at least and at most this long."""
+MIN_SECONDS = 24 * 3600
+"""The seconds for which an unused copy stays even if the cache is too large."""
+MAX_SECONDS = 14 * 24 * 3600
+"""The most seconds for which an unused copy stays."""
 _MAX_PACKS = 50
 """git searches each pack for an object. Above this number, which is git's own, they are repacked."""
 _PACKS = "objects/pack"

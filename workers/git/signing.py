@@ -45,7 +45,8 @@ def recommit(repo: pygit2.Repository, objects: Path, parent: str, tip: str, iden
         tip = str(drafts[-1].parent_ids[0])
     with scratch_repository() as scratch:
         for draft in reversed(drafts):
-            tree, parents = str(draft.tree_id), [tip, *map(str, draft.parent_ids[1:])]
+            tree = str(draft.tree_id)
+            parents = [tip, *map(str, draft.parent_ids[1:])]
             commit = _Commit(
                 _signature(identity.author, draft.author),
                 _signature(identity.committer, draft.committer),

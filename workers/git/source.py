@@ -160,7 +160,8 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
     check_ref(ref)
     location = locate(repository)
     if isinstance(location, Local):
-        repo = opened = _open_local(location.path)
+        opened = _open_local(location.path)
+        repo = opened
         common = common_directory(opened)
         if common != Path(opened.path) and (common / "shallow").exists():
             repo = _open_local(common)

@@ -26,10 +26,16 @@ MODEL_PROVIDERS = frozenset(("openai", "anthropic", "gemini"))
 package, is unknown and is not counted."""
 MARGIN_PERCENT = 25
 """Added to the price of a listed model that is used to estimate an unlisted one."""
-_WRITE, _WRITE_1H, _SEARCH_USD = Decimal("1.25"), Decimal(2), Decimal("0.01")
-"""The vendors' usual terms: cache writes as multiples of the input price, and the fee of a web search."""
-_REGIONAL_PERCENT, _GOVERNMENT_PERCENT = 110, 120
-"""The clouds' prices outside their global endpoints, and in AWS GovCloud."""
+_WRITE = Decimal("1.25")
+"""The usual price of a cache write, as a multiple of the input price."""
+_WRITE_1H = Decimal(2)
+"""The usual price of a cache write that lasts an hour, as a multiple of the input price."""
+_SEARCH_USD = Decimal("0.01")
+"""The usual fee of a web search, in dollars."""
+_REGIONAL_PERCENT = 110
+"""The clouds' prices outside their global endpoints, in percent of the global price."""
+_GOVERNMENT_PERCENT = 120
+"""The prices in AWS GovCloud, in percent of the global price."""
 _MILLION = 1_000_000
 _VENDORS = {"claude": "anthropic", "gpt": "openai", "o": "openai", "gemini": "gemini"}
 _VENDORS_NAME = re.compile(r"(?:^|(?<=[/.:]))(claude|gpt(?!-oss)|gemini|o(?=\d)).*")
@@ -90,7 +96,8 @@ class ListPrice:
         )
         usd = usd * more.percent / 100 + (self._usd(web_searches=more.searches) if more.searches else 0)
         usd = usd * self.percent / 100
-        return math.ceil(usd * NANO * (100 + MARGIN_PERCENT * bool(self.assumption)) / 100)
+        margin_percent = MARGIN_PERCENT if self.assumption else 0
+        return math.ceil(usd * NANO * (100 + margin_percent) / 100)
 
     def _usd(self, **usage: int) -> Decimal:
         from genai_prices import Usage
@@ -145,7 +152,12 @@ def _cloud_price(cloud: Cloud, model: str) -> ListPrice:
     name = _CLOUDS_VERSION.sub("", name).replace("@", "-")  # the table knows old models only by exact names
     price, region = _price_by_name(name) or dearest_price("anthropic", model), cloud.region_of(model)
     is_global = cloud.platform is Platform.FOUNDRY or region == "global" or "global.anthropic." in model
-    percent = 100 if is_global else _GOVERNMENT_PERCENT if region.startswith("us-gov") else _REGIONAL_PERCENT
+    if is_global:
+        percent = 100
+    elif region.startswith("us-gov"):
+        percent = _GOVERNMENT_PERCENT
+    else:
+        percent = _REGIONAL_PERCENT
     if cloud.platform is Platform.BEDROCK and percent != _GOVERNMENT_PERCENT:
         with suppress(LookupError):  # AWS's list has the regional prices, and dearer ones for old models
             price, percent = ListPrice(calc_price(Usage(), model, provider_id="aws").model_price), 100

@@ -48,7 +48,8 @@ def read_names(form: str, content: bytes) -> Iterator[Name]:
 
 def _identity(entry: object) -> str:
     """Return the value that identifies an entry of a list."""
-    pairs = entry if isinstance(entry, Pairs) else entry.items() if isinstance(entry, dict) else ()
+    dict_items = entry.items() if isinstance(entry, dict) else ()
+    pairs = entry if isinstance(entry, Pairs) else dict_items
     # YAML allows lists and objects as keys, which no dict does.
     named = {key: str(value) for key, value in pairs if key in _IDENTITY and isinstance(value, str | int)}
     return next((named[key] for key in _IDENTITY if key in named), "")

@@ -110,7 +110,8 @@ def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool =
 
 def find_writers(texts: Sequence[bytes], spans: Sequence[range]) -> list[set[int]]:
     """Return, for each span of lines of the last text, the versions that wrote or deleted lines there."""
-    (writers, deletions), lines = _blame(texts), split_lines(texts[-1])
+    writers, deletions = _blame(texts)
+    lines = split_lines(texts[-1])
     return [
         {writers[index] for index in span if lines[index].strip()} - {0}
         or {deletion.version for gap in deletions[span.start : span.stop + 1] for deletion in gap}
@@ -144,7 +145,7 @@ def only_repeats(merged: bytes, edited: bytes, last: bytes) -> bool:
 
 def _distance(left: bytes, right: bytes, counts: Callable[[bytes], object] = bool) -> int:
     """Return the number of lines that a diff removes and adds."""
-    return sum(bool(counts(line)) for _, old, new in _hunks(left, right) for line in (*old, *new))
+    return sum(1 for _, old, new in _hunks(left, right) for line in (*old, *new) if counts(line))
 
 
 def _blame(texts: Sequence[bytes]) -> tuple[list[int], list[tuple[_Deletion, ...]]]:
@@ -176,5 +177,6 @@ def _hunks(before: bytes, after: bytes) -> Iterator[_Hunk]:
     patch = pygit2.Patch.create_from(b"".join(old), b"".join(new), flag=flags, context_lines=0)
     for hunk in patch.hunks:
         # For a side without lines, git names the line before the hunk.
-        start, added = hunk.old_start - bool(hunk.old_lines), hunk.new_start - bool(hunk.new_lines)
+        start = hunk.old_start - 1 if hunk.old_lines else hunk.old_start
+        added = hunk.new_start - 1 if hunk.new_lines else hunk.new_start
         yield _Hunk(start, old[start : start + hunk.old_lines], new[added : added + hunk.new_lines])

@@ -57,7 +57,8 @@ def is_gone(change: TextChange, edited: TextChange, other_files: Iterable[TextCh
     )
     if Counter(whole.old) == Counter(whole.new):  # only the layout or the order has changed
         return _changed_lines(change.before, edited.after) < _changed_lines(change.after, edited.after)
-    mine, own_code = _AgentEdits(edited, other_files), _added_code(whole)  # without what it has only moved
+    mine = _AgentEdits(edited, other_files)
+    own_code = _added_code(whole)  # without what it has only moved
     if len(whole.old) * len(mine.inserted) > _MAX_COMPARISONS:
         return True
     return any(mine.drop(edit, own_code) or mine.revive(edit) for edit in theirs)
@@ -67,7 +68,8 @@ class _AgentEdits:
     """An agent's edits of one file."""
 
     def __init__(self, edited: TextChange, other_files: Iterable[TextChange]) -> None:
-        self._edits = edits = _edits(edited, _NEARBY)
+        edits = _edits(edited, _NEARBY)
+        self._edits = edits
         moved = _new_lines(edit for file in other_files for edit in _edits(file))
         # A heading or comment that was there twice has lost nothing.
         prose = {line for line in _lines(edited.path, edited.after) if not line.code}

@@ -162,7 +162,8 @@ def _numbers(start: int, count: int) -> tuple[int, ...]:
 def is_repeated(first: tuple[bytes | None, bytes | None], again: tuple[bytes | None, bytes | None]) -> bool:
     """Return whether an edit only inserts what an earlier one has inserted. Each is given as before and
     after."""
-    (before, _), (texts, is_all) = _insertions(*first), _insertions(*again)
+    before, _ = _insertions(*first)
+    texts, is_all = _insertions(*again)
     return is_all and bool(texts) and set(texts) <= set(before)
 
 

@@ -7,8 +7,10 @@ agent's version is set aside as `NAME~yours`. Either way the agent has to act be
 import re
 from collections.abc import Sequence
 
-YOURS, OTHERS = "yours", "others"
-"""The labels of the two sides, unless the other change is known."""
+YOURS = "yours"
+"""The label of the agent's own side of a conflict."""
+OTHERS = "others"
+"""The label of the other side, unless the other change is known."""
 _ASIDE = f"~{YOURS}"
 _START = re.compile(rb"^<{7} %b\r?$" % YOURS.encode(), re.MULTILINE)
 _MARKER = re.compile(rb"^(?:<{7,}|>{7,})(?: .*|\r?)$", re.MULTILINE)

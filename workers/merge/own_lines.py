@@ -26,7 +26,8 @@ def has_same_lines(path: str, reviewed: Revision, merged: Revision) -> bool:
     if any(b"\0" in text[:BINARY_PROBE] for text in (*reviewed, *merged)):
         return False
     old, new = (Revision(*(_significant(path, text) for text in revision)) for revision in (reviewed, merged))
-    (removed, added), (removed_now, added_now) = _changed_lines(old), _changed_lines(new)
+    removed, added = _changed_lines(old)
+    removed_now, added_now = _changed_lines(new)
     # A diff may rotate a block that is next to a similar one, so the order is looked for in the file.
     lines = iter(new.after.splitlines())
     is_in_order = all(line in lines for line in added)

@@ -122,7 +122,12 @@ class Charset:
             if self.mark in text:
                 raise Unwritable(self.mark, self.name)
         try:
-            errors = "surrogatepass" if self.is_wide else "surrogateescape" if self.mark else "strict"
+            if self.is_wide:
+                errors = "surrogatepass"
+            elif self.mark:
+                errors = "surrogateescape"
+            else:
+                errors = "strict"
             return text.encode(self.codec, errors)
         except UnicodeEncodeError as error:
             raise Unwritable(text[error.start], self.name) from error

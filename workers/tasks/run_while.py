@@ -34,7 +34,8 @@ async def run_while(
         AgentError: it was not done in time.
         Unavailable: it ran into a time limit of its own, of which an outage had taken a part.
     """
-    hint, clock = hint or asyncio.Event(), asyncio.get_running_loop().time
+    hint = hint or asyncio.Event()
+    clock = asyncio.get_running_loop().time
     deadline, running = clock() + seconds, asyncio.ensure_future(work)
     outage = 0.0
     running.add_done_callback(lambda _: hint.set())

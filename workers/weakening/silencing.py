@@ -84,7 +84,8 @@ def _new_suppressions(files: Sequence[EditedFile], evasions: Sequence[Evasions])
     """Compare hunk by hunk: a suppression that is removed in one place excuses none in another."""
     added, removed = list[tuple[str, int, str, Suppression]](), Counter[tuple[str, Suppression]]()
     for file in files:
-        before, after = _lines(file.before), _lines(file.after)
+        before = _lines(file.before)
+        after = _lines(file.after)
         old, new = (_suppressions(file.path, lines, evasions) for lines in (before, after))
         hunks = SequenceMatcher(None, before, after).get_opcodes() if old or new else ()
         for tag, old_start, old_end, new_start, new_end in hunks:
@@ -117,7 +118,8 @@ def _lines(content: bytes | None) -> list[str]:
 
 def _subject(lines: Sequence[str], at: int) -> str:
     """Return the code to which a suppression applies: its own line, or the next if it stands alone."""
-    return "\n".join(lines[at : at + 1 + lines[at].startswith(("#", "/", "@", "{/*", "<!--"))])
+    line_count = 2 if lines[at].startswith(("#", "/", "@", "{/*", "<!--")) else 1
+    return "\n".join(lines[at : at + line_count])
 
 
 def _suppressions(

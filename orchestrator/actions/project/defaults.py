@@ -107,7 +107,8 @@ def find_defaults(here: Path, root: Path) -> tuple[Path | None, JobDefaults]:
     """
     for folder in (here, *here.parents):
         if folder.is_relative_to(root) and os.path.lexists(path := folder / FILE_NAME):
-            defaults, below = read_defaults(path), "/".join(folder.relative_to(root).parts)
+            defaults = read_defaults(path)
+            below = "/".join(folder.relative_to(root).parts)
             return path, defaults.overridden(
                 protect=tuple(from_top(glob, below) for glob in defaults.protect)
             )

@@ -192,7 +192,11 @@ def _expand(value: str, known: Mapping[str, str]) -> str:
 
     def replacement(match: re.Match[str]) -> str:
         other = known.get(match[1] or match[3] or match[4], "$")
-        return other if "$" not in other else match[0] if match[2] is None else match[2]
+        if "$" not in other:
+            return other
+        if match[2] is None:
+            return match[0]
+        return match[2]
 
     return _REFERENCE.sub(replacement, _MAPPED_PORT.sub(r"\1", value))
 

@@ -67,6 +67,6 @@ def _has_votes(job: JobState, accept: AcceptSpec, author: str, held: HeldProposa
     ]
     approvers = {(role, bool(work.ballots)) for role, work in reviews}
     is_vetoed = any(veto_in(job, work.earlier_votes) for _, work in reviews)
-    approvals = sum((role, False) in approvers for role in accept.reviewers)
+    approvals = sum(1 for role in accept.reviewers if (role, False) in approvers)
     has_quorum = approvals >= accept.approvals_needed and not is_vetoed
     return has_quorum or (approvals > 0 and (accept.arbiter, True) in approvers)

@@ -152,7 +152,7 @@ class _Audit:
         for name, where in self.expected.due.items():
             self.report.add(Check.LOST, where, f"{name} follows from `proposals`, and is not on its log")
         letters = await all_letters(self.sources.bus, topics.dead_letters)
-        self.report.dead_letters = sum(SKIP not in letter.headers for letter in letters)
+        self.report.dead_letters = sum(1 for letter in letters if SKIP not in letter.headers)
         return self.report
 
     async def _wait(self, ends: Mapping[int, int], *names: str) -> None:
@@ -231,7 +231,8 @@ class _Audit:
             if fact is None or (answer := answer_in(fact)) is None:
                 continue
             self.landings.add_fact(fact)
-            self.report.answers += self.expected.due.pop(fact.fact_id, None) is not None
+            if self.expected.due.pop(fact.fact_id, None) is not None:
+                self.report.answers += 1
             if digest(answer) not in self.expected.answers.get(fact.fact_id, ()):
                 kind = type(fact.payload).__name__
                 what = f"{kind} {fact.fact_id} does not follow from `proposals`"

@@ -72,7 +72,12 @@ class GateHistory:
         is_new = answer != before.round(record.task_id).answer
         if stamp is not None and is_new and answer is not None and answer.kind is AnswerKind.LANDED:
             is_first = stamp.position == 1 and stamp.head == before.changes
-            self.batch = [stamp] if is_first else [*self.batch, stamp] if self.batch else []
+            if is_first:
+                self.batch = [stamp]
+            elif self.batch:
+                self.batch = [*self.batch, stamp]
+            else:
+                self.batch = []
             expected = [(stamp.batch, position) for position in range(1, stamp.position + 1)]
             if [(queued.batch, queued.position) for queued in self.batch] != expected:
                 yield f"change {after.changes} has not landed on the files with which it was checked"

@@ -15,8 +15,10 @@ from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore, W
 from codeconvoy.workers.runtime.store.reads import in_parts
 
 BATCH = 500
-STATES, STATE_BYTES = 4_000, 2**28
-"""States kept in memory, and about how many bytes of them."""
+STATES = 4_000
+"""The most states that are kept in memory."""
+STATE_BYTES = 2**28
+"""About the most bytes of states that are kept in memory."""
 
 S = TypeVar("S")
 

@@ -80,7 +80,8 @@ class OldFile:
         others = self._heads - set(event.parent_event_ids)
         if version is None or (others and event.consistency == "strong" and not joins):
             return
-        self.edits[event.event_id], self._heads = version, others | {event.event_id}
+        self.edits[event.event_id] = version
+        self._heads = others | {event.event_id}
         if not others or (joins and self._visible in self._unsettled_ancestry(event)):
             self.line += self._unfold(version) if joins else [version]
             self._settled |= self._unsettled_ancestry(event)

@@ -176,7 +176,12 @@ class OldJob:
         if is_taken_back or any(task.progress is WorkProgress.FAILED for task in tasks):
             return WorkProgress.FAILED
         pipeline = self.spec.pipeline
-        last = WorkKind.RUN if pipeline.test else WorkKind.REVIEW if pipeline.review else WorkKind.EDIT
+        if pipeline.test:
+            last = WorkKind.RUN
+        elif pipeline.review:
+            last = WorkKind.REVIEW
+        else:
+            last = WorkKind.EDIT
         has_run_out = self.status in (JobStatus.PARTIAL, JobStatus.FAILED)
         is_through = has_run_out or tasks[-1].kind is last or not any(task.changed for task in tasks)
         is_done = is_through and all(task.progress is WorkProgress.DONE for task in tasks)

@@ -150,8 +150,10 @@ async def _call(role: Role, credentials: Credentials) -> Finding:
     return good("model call", f"{server} answered, {usage.tokens_in} tokens in, {usage.tokens_out} out")
 
 
-CALL_TOKENS, CALL_SECONDS = 16, 60.0
-"""The smallest output limit that all APIs accept, and a timeout that allows for loading a model."""
+CALL_TOKENS = 16
+"""The output limit of a test call, in tokens: the smallest that all APIs accept."""
+CALL_SECONDS = 60.0
+"""The timeout of a test call, in seconds. It allows for loading a model."""
 _CALL_REMEDIES = {
     Failure.KEY: "Correct its key, or the rights of the key",
     Failure.QUOTA: "Add credit to the account of its key",

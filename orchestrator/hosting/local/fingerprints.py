@@ -24,7 +24,9 @@ from codeconvoy.workers.roles.registry import load_roles
 
 VERSION, ROLES, TOOLS = "version of codeconvoy", "role definitions", "toolchains and shared files"
 SIZE, TOKENS, DIRECTORY = "concurrency", "expiring tokens", "working directory"
-_DEFINITION, _ACCOUNT = _ROLE_PREFIXES = "definition of role ", "key or server of role "
+_DEFINITION = "definition of role "
+_ACCOUNT = "key or server of role "
+_ROLE_PREFIXES = (_DEFINITION, _ACCOUNT)
 _IGNORED_VARIABLE = re.compile(
     r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|WINDOW(ID)?|STY|GPG_TTY|SSH_(TTY|CLIENT|CONNECTION)|XDG_SESSION_ID"
     r"|(TERM|TMUX|ITERM|KITTY|KONSOLE|WEZTERM|ALACRITTY|GNOME_TERMINAL|VSCODE|WT|ZELLIJ)(_\w+)?"

@@ -201,7 +201,8 @@ class LocalKafka:
         self._server = data / "server.properties"
         self._jars, self._classpath = jars, f"{jars.resolve()}/*"
         self._options = data / "java.options"
-        self._archive = self._written = data / "classes.jsa"
+        self._archive = data / "classes.jsa"
+        self._written = self._archive
         log4j = f"-Dlog4j2.configurationFile={data / 'log4j2.properties'}"
         runtime = [self._java.program, *_JVM, f"@{self._options}", "-cp", self._classpath]
         argv = [*runtime, log4j, "kafka.Kafka", str(self._server)]

@@ -127,7 +127,8 @@ class Supervisor:
 
     def _start_keeper(self, child: Child, environment: Mapping[str, str]) -> None:
         if child.service.name not in self._keepers:
-            keeper = self._keepers[child.service.name] = asyncio.create_task(self._keep(child, environment))
+            keeper = asyncio.create_task(self._keep(child, environment))
+            self._keepers[child.service.name] = keeper
             keeper.add_done_callback(lambda _: self._note_keeper_end(child))
 
     def _note_keeper_end(self, child: Child) -> None:

@@ -54,7 +54,8 @@ def _probe(port: int) -> Probe | None:
         for family in text_string_to_metric_families(wanted):
             for sample in family.samples:
                 if sample.name == "convoy_agents":
-                    component, name = sample.labels["role"], _FIGURES[sample.labels["state"]]
+                    component = sample.labels["role"]
+                    name = _FIGURES[sample.labels["state"]]
                 elif sample.name == "convoy_records_total":
                     # An engine is named after its component: `projector.jobs`.
                     component, name = sample.labels["engine"].partition(".")[0], "records"

@@ -24,6 +24,14 @@ class TimeAxis:
             (candidate for candidate in _TICK_SECONDS if seconds <= candidate * _MAX_TICKS),
             int(seconds / _MAX_TICKS),
         )
-        size, unit = (1, "s") if step < 60 else (60, "min") if step < 3_600 else (3_600, "h")
+        if step < 60:
+            size = 1
+            unit = "s"
+        elif step < 3_600:
+            size = 60
+            unit = "min"
+        else:
+            size = 3_600
+            unit = "h"
         times = range(0, int(0.93 * seconds) + 1, step)  # the last label needs room
         return [(self.x(self.start + 1000 * at), f"{at // size} {unit}") for at in times]

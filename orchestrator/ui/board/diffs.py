@@ -21,8 +21,12 @@ from codeconvoy.orchestrator.ui.board.highlighting import (
 from codeconvoy.orchestrator.ui.board.visit import Paged
 from codeconvoy.workers.redact import Redact
 
-MAX_FILE_LINES, MAX_PAGE_LINES, MAX_PAGE_CHARS = 400, 1_000, 200_000
-"""A longer file is folded, and so are the files that don't fit on the page any more."""
+MAX_FILE_LINES = 400
+"""A file whose diff has more lines is folded."""
+MAX_PAGE_LINES = 1_000
+"""The lines of diffs that fit on a page. Further files are folded."""
+MAX_PAGE_CHARS = 200_000
+"""The characters of diffs that fit on a page. Further files are folded."""
 _FILE = re.compile(r"^(?=diff --git )", re.MULTILINE)
 _NEW_NAME = re.compile(r'^(?:rename to |\+\+\+ (?="?b/))(.+?)\t?$', re.MULTILINE)
 _HUNK = re.compile(r"@@ -(\d+)(?:,\d+)? \+(\d+)")

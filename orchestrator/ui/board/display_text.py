@@ -44,22 +44,28 @@ def ago(then: int, now: int) -> str:
     """Describe a time in the past. Both are in milliseconds since the epoch."""
     minutes = (now - then) // 60_000
     if minutes < 24 * 60:
-        return (
-            "just now" if minutes < 1 else f"{minutes} min ago" if minutes < 60 else f"{minutes // 60} h ago"
-        )
+        if minutes < 1:
+            return "just now"
+        if minutes < 60:
+            return f"{minutes} min ago"
+        return f"{minutes // 60} h ago"
     return f"{datetime.fromtimestamp(then / 1000, UTC):%Y-%m-%d}"
 
 
 def short_duration(seconds: float) -> str:
     """Format a time for a live page, on which tenths of a second would flicker."""
-    return (
-        f"{seconds:.0f} s" if 1 <= seconds < 59.5 else duration(round(seconds) if seconds >= 1 else seconds)
-    )
+    if 1 <= seconds < 59.5:
+        return f"{seconds:.0f} s"
+    return duration(round(seconds) if seconds >= 1 else seconds)
 
 
 def money(usd: float, smallest: float) -> str:
     """Format an amount in a column, with as many decimals as the column's smallest amount needs."""
-    return f"${usd:,.{2 if smallest >= 0.1 else 3 if smallest >= 0.001 else 5}f}"
+    if smallest >= 0.1:
+        return f"${usd:,.2f}"
+    if smallest >= 0.001:
+        return f"${usd:,.3f}"
+    return f"${usd:,.5f}"
 
 
 def _cut(line: str) -> str:

@@ -58,7 +58,8 @@ def lex(lines: Sequence[str], language: str) -> list[Tokens]:
     if (lexer := _lexer(language)) is not None:
         for _, kind, text in lexer.get_tokens_unprocessed(source):
             for index, part in enumerate(text.split("\n")):
-                number += bool(index)
+                if index:
+                    number += 1
                 if part and number < len(lines):
                     lexed[number].append((_class_of(kind), part))
     return [
@@ -77,7 +78,9 @@ def changed_words(removed: Sequence[str], added: Sequence[str]) -> tuple[list[Ra
         compared = ((*_compare(line, added[other]), other) for other in candidates)
         best = max(compared, key=itemgetter(0), default=None)
         if best is not None and best[0] >= _SIMILAR:
-            _, old[index], new[best[3]], first = *best[:3], best[3] + 1
+            old[index] = best[1]
+            new[best[3]] = best[2]
+            first = best[3] + 1
     return old, new
 
 
@@ -97,7 +100,8 @@ def _split(tokens: Tokens, changed: Ranges) -> Iterator[tuple[bool, str, str]]:
     """Cut tokens at the ends of the changed parts."""
     cuts, start = sorted({end for part in changed for end in (part.start, part.stop)}), 0
     for kind, text in tokens:
-        begin, stop = start, start + len(text)
+        begin = start
+        stop = start + len(text)
         for end in (*(cut for cut in cuts if start < cut < stop), stop):
             yield any(begin in part for part in changed), kind, text[begin - start : end - start]
             begin = end

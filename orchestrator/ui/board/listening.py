@@ -87,7 +87,12 @@ def listening(
         file = _open_address_file(settings.data, f"{host} {port} {allowed_hosts} {is_read_only}", stack)
         listener, own_token = _listen_again(file, host, port, settings.published_ports)
         stack.enter_context(listener)
-        name = "localhost" if host in _ANY_ADDRESS else f"[{host}]" if ":" in host else host
+        if host in _ANY_ADDRESS:
+            name = "localhost"
+        elif ":" in host:
+            name = f"[{host}]"
+        else:
+            name = host
         chosen = settings.board_token.get_secret_value() if settings.board_token else ""
         token = chosen or own_token
         link = BoardLink(f"http://{name}:{listener.getsockname()[1]}", "" if chosen else token)

@@ -61,8 +61,12 @@ class LivePage:
         )
         self._sent: dict[str, object] = {}
         self._last: Rendered | None = None
-        self._next_at = self._due_at = self._written_at = 0.0
-        """The earliest and the latest time of the next rendering, and the time of the last write."""
+        self._next_at = 0.0
+        """The earliest time of the next rendering."""
+        self._due_at = 0.0
+        """The latest time of the next rendering."""
+        self._written_at = 0.0
+        """The time of the last write."""
 
     async def stream(self, stop: asyncio.Event) -> web.StreamResponse:
         await self._response.prepare(self._request)
@@ -116,9 +120,11 @@ class LivePage:
 
     async def _update(self) -> None:
         began = time.monotonic()
-        self._last = last = await self._render()
+        last = await self._render()
+        self._last = last
         if isinstance(last.error, Unavailable):  # the page keeps what it shows
-            self._next_at = self._due_at = time.monotonic() + RETRY_SECONDS
+            self._next_at = time.monotonic() + RETRY_SECONDS
+            self._due_at = self._next_at
             return
         html = self._renderer.content(last.view)
         page = {"title": self._renderer.title(last.view), "html": html, "digest": digest_of(html)}

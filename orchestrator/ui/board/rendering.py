@@ -43,7 +43,8 @@ class _Renderer(RendererHTML):
         return f"[picture: {escape(token.content)}] <code>{escape(token.attrs['src'])}</code>"
 
     def link_open(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
-        env["address"] = address = escape(tokens[idx].attrs["href"])
+        address = escape(tokens[idx].attrs["href"])
+        env["address"] = address
         if _WEB_ADDRESS.match(address):
             return f'<a href="{address}" title="{address}" rel="noreferrer nofollow" target="_blank">'
         return f'<span title="{address}">'
@@ -66,7 +67,9 @@ class _Renderer(RendererHTML):
         markup = tokens[idx].markup  # underscores are more often a part of a name, as in __init__.py
         return markup if markup.startswith("_") else self.renderToken(tokens, idx, options, env)
 
-    em_close = strong_open = strong_close = em_open
+    em_close = em_open
+    strong_open = em_open
+    strong_close = em_open
 
 
 def _highlight(code: str, language: str, attributes: str) -> str:

@@ -14,8 +14,10 @@ from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_matching
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
-LIVE_SECONDS, QUIET_SECONDS = 0.7, 30.0
-"""The time between two renderings while the logs don't move: with agents at work, and without."""
+LIVE_SECONDS = 0.7
+"""The seconds between two renderings while the logs don't move and agents are at work."""
+QUIET_SECONDS = 30.0
+"""The seconds between two renderings while the logs don't move and no agent is at work."""
 MIN_ID_CHARS = 4
 
 T = TypeVar("T")

@@ -56,7 +56,8 @@ def _value_name(option: TyperOption, context: Any) -> str:
 
 
 def _name_argument(argument: Any) -> None:
-    name = argument.metavar = argument.metavar or argument.name.upper()
+    name = argument.metavar or argument.name.upper()
+    argument.metavar = name
     usage = name.rstrip(".…").strip("[]") + ("…" if argument.nargs != 1 else "")
     # Typer (0.29) has no setting for the type of an argument, or for the braces around a required one.
     argument.display_type_rich = lambda ctx: None

@@ -182,9 +182,8 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
         BadInput: the arguments are neither goals for an agent nor one job file.
     """
     if options.until is not None:
-        check_campaign(
-            arguments, options.until, "--plan" if options.plan else "--issue" if options.issue else ""
-        )
+        issue_flag = "--issue" if options.issue else ""
+        check_campaign(arguments, options.until, "--plan" if options.plan else issue_flag)
     if not (arguments or options.issue):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
     check_quotes(arguments)
@@ -201,7 +200,8 @@ def are_goals(arguments: Sequence[str], options: RunOptions) -> bool:
 
 
 def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
-    _, defaults = project = project_defaults()
+    project = project_defaults()
+    _, defaults = project
     if not (options.agent or defaults.agents):
         if options.plan:
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")

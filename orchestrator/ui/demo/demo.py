@@ -62,9 +62,12 @@ UP_SECONDS = 240.0
 """Timeout for the fleet's processes to start."""
 LINE_SECONDS = 5.0
 """Interval between progress lines if there is no terminal."""
-LEAST_FILES, LEAST_CONFLICTS, LEAST_REWORKS = 5, 10, 1
-"""Minimum numbers for a successful demo: files changed by each role, proposals that met concurrent changes,
-and proposals that git could not merge."""
+LEAST_FILES = 5
+"""The fewest files that each role changes in a successful demo."""
+LEAST_CONFLICTS = 10
+"""The fewest proposals that meet concurrent changes in a successful demo."""
+LEAST_REWORKS = 1
+"""The fewest proposals that git cannot merge in a successful demo."""
 NO_KAFKA = (
     "a real Kafka. The demo used a mock broker, which forgets everything when it stops. With a real one, "
     "you can kill any process of a fleet, and no work is lost. The first lines above have the reason"

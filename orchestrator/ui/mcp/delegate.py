@@ -49,7 +49,8 @@ class Delegate(AsyncClient):
 
     def __init__(self, defaults: PinnedDefaults) -> None:
         super().__init__(defaults.directory)
-        self._defaults, self._launches = defaults, Launches(self._settings.data)
+        self._defaults = defaults
+        self._launches = Launches(self._settings.data)
         self._continuing = asyncio.Lock()
         """Held while the rest of a budget is handed out."""
         self._noted: set[str] = set()

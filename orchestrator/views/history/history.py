@@ -72,7 +72,7 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
         own = (change for change in changes if not change.commit)
         ranks = ((any(file.path == path for file in change.files), change.timestamp) for change in own)
         ranked.append((max(ranks, default=(False, 0)), view.name))
-    changers = sum(has_changed for (has_changed, _), _ in ranked)
+    changers = sum(1 for (has_changed, _), _ in ranked if has_changed)
     return max(ranked)[1] if ranked and (changers == 1 or not has_named) else ""
 
 
@@ -258,7 +258,7 @@ def writers_of(contents: Sequence[bytes]) -> list[int]:
         patch = pygit2.Patch.create_from(old, new, flag=DiffOption.FORCE_TEXT, context_lines=0)
         for hunk in reversed(patch.hunks):
             # Of a hunk that only adds lines, `old_start` is the line before them.
-            first = hunk.old_start - bool(hunk.old_lines)
+            first = hunk.old_start - 1 if hunk.old_lines else hunk.old_start
             writers[first : first + hunk.old_lines] = [index] * hunk.new_lines
     return writers
 

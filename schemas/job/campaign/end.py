@@ -54,13 +54,15 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
     if campaign.miscount:
         reason = "; ".join(filter(None, (reason, str(campaign.miscount))))
     retry = step.spec.retry
-    earlier = f"silenced in {count_of(retry.silenced, 'place')} before this retry" * bool(retry.silenced)
+    earlier = f"silenced in {count_of(retry.silenced, 'place')} before this retry" if retry.silenced else ""
     if not campaign.start and not campaign.left and not campaign.accepted:
         return status, "; ".join(filter(None, (reason or "the finder lists no problem", earlier)))
     counts = describe_left(campaign.start, campaign.left, campaign.trend.risen)
-    counts += f", besides {campaign.accepted:,} accepted" * bool(campaign.accepted)
+    if campaign.accepted:
+        counts += f", besides {campaign.accepted:,} accepted"
     silenced = count_silenced(finding for state in step.tasks.values() for finding in state.weakened)
-    parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), earlier, reason)
+    silenced_note = f"silenced in {count_of(silenced, 'place')}" if silenced else ""
+    parts = (counts, silenced_note, earlier, reason)
     status = JobStatus.PARTIAL if status is JobStatus.BUDGET_EXHAUSTED else status
     return status, "; ".join(filter(None, parts))
 

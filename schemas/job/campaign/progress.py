@@ -11,8 +11,10 @@ from codeconvoy.schemas.job_spec import JobSpec
 MAX_POINTS = 200
 DEFAULT_AGENTS = 4
 """Agents of each role that work at once, unless the job sets `parallel`. A worker runs as many by default."""
-MIN_RISES, PROBLEMS_PER_RISE = 20, 4
-"""After each lowest count, so many rises count as progress, and one more for every few problems left."""
+MIN_RISES = 20
+"""The number of rises that always count as progress after each lowest count."""
+PROBLEMS_PER_RISE = 4
+"""One more rise counts as progress for each time that so many problems are left."""
 
 
 class Pilot(StrEnum):

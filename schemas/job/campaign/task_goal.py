@@ -23,7 +23,8 @@ _LIST_AGAIN = (
 
 
 def count_of(number: int, noun: str = "problem") -> str:
-    return f"{number:,} {noun}{'s' * (number != 1)}"
+    ending = "" if number == 1 else "s"
+    return f"{number:,} {noun}{ending}"
 
 
 def describe_left(start: int, left: int, risen: int) -> str:

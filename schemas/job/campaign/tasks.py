@@ -45,8 +45,10 @@ IDLE_TASKS = 20
 """Tasks that may end without progress, besides two for each agent."""
 REMEMBERED_STOPS = 100
 REMEMBERED_LISTS = 100
-MIN_ATTEMPTS, MAX_ATTEMPTS = 2, 3
-"""Tasks that may fail on one problem. Within these bounds, each of the campaign's roles gets a turn."""
+MIN_ATTEMPTS = 2
+"""The lower bound on the number of tasks that may fail on one problem."""
+MAX_ATTEMPTS = 3
+"""The most tasks that may fail on one problem. Up to here, each of the campaign's roles gets a turn."""
 CAUSE_SECONDS = 55
 """The time for which problems wait for the task that looks for their cause: just under a heartbeat."""
 _WITHOUT_AGENT = (TaskStatus.QUEUED, TaskStatus.HELD, TaskStatus.HUMAN, TaskStatus.ASKING)
@@ -135,6 +137,7 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
     trend, has_advanced = campaign.trend, found.count < campaign.left
     if step.job.switches.allows_rise:
         trend, has_advanced = follow_trend(campaign, found.count)
+    stops = (*campaign.stops, found.stop) if is_new_stop else campaign.stops
     step.change(
         campaign=campaign.updated(
             finding="",
@@ -149,7 +152,7 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             failed=tuple(attempt for attempt in campaign.failed if attempt.task_id not in settled),
             ended_at_fall=campaign.seen_ended if has_advanced or is_new_stop else campaign.ended_at_fall,
             trend=trend,
-            stops=(campaign.stops + (found.stop,) * is_new_stop)[-REMEMBERED_STOPS:],
+            stops=stops[-REMEMBERED_STOPS:],
             has_finder_failed=found.has_failed,
             lists=_with_list(campaign.lists, found.digest),
         )
@@ -189,11 +192,12 @@ def _free_agents(step: Step) -> int:
     if awaits_groundwork(step):
         return 0
     statuses = [step.tasks[share.attempt.task_id].status for share in campaign.open]
-    working = sum(status not in _WITHOUT_AGENT for status in statuses)
+    working = sum(1 for status in statuses if status not in _WITHOUT_AGENT)
     # Tasks that wait for the gate grow stale, so they are limited too. A single agent builds on its own work.
     most_open = 2 * agents if agents > 1 else 1
     is_piloted = campaign.pilot in (Pilot.RUNNING, Pilot.WAITING)
-    most_started = spec.pilot + bool(campaign.groundwork) if is_piloted else MAX_TASKS
+    groundwork_tasks = 1 if campaign.groundwork else 0
+    most_started = spec.pilot + groundwork_tasks if is_piloted else MAX_TASKS
     return max(0, min(agents - working, most_open - len(statuses), most_started - campaign.started))
 
 
@@ -275,10 +279,11 @@ def _note_ended(step: Step) -> None:
             has_failed = not state.changed and bool(share.attempt.keys)
             # Another task with the same problems would undo a stop.
             attempt = replace(share.attempt, number=MAX_ATTEMPTS) if state.is_stopped else share.attempt
+            failed = (*campaign.failed, attempt) if has_failed else campaign.failed
             step.change(
                 campaign=campaign.updated(
                     open=tuple(other for other in campaign.open if other is not share),
-                    failed=campaign.failed + (attempt,) * has_failed,
+                    failed=failed,
                     ended=campaign.ended + 1,
                     task_ms=campaign.task_ms + max(0, _running_time(step) - share.since),
                 )

@@ -187,7 +187,10 @@ def keeps_conflicts_whole(lines: Sequence[str]) -> bool:
     """Return whether each conflict marker that begins one has its end among the lines."""
     depth = 0
     for line in lines:
-        depth += line.startswith("<<<<<<<") - line.startswith(">>>>>>>")
+        if line.startswith("<<<<<<<"):
+            depth += 1
+        elif line.startswith(">>>>>>>"):
+            depth -= 1
         if depth < 0:
             return False
     return depth == 0

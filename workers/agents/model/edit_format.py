@@ -343,7 +343,8 @@ def _region(text: Text, block: EditBlock) -> tuple[Replacement, bool | None]:
     if len(placed) == 1 and not _is_cut_short(text, *placed[0][:2], [search for search, _ in readings]):
         start, search, replacement = placed[0]
         had, has = (_is_unended(block, lines, text) for lines in (search, replacement))
-        search, replacement = search[: len(search) - had], replacement[: len(replacement) - has]
+        search = search[: len(search) - had]
+        replacement = replacement[: len(replacement) - has]
         region = trimmed(text, Replacement(start, start + len(search), replacement))
         return region, (not has if had or has else None)
     raise _unreadable(text, block, readings[0][0], is_found=bool(placed))

@@ -70,7 +70,8 @@ def again_parts(context: Context, former: EarlierWork) -> list[str]:
         if has_moved:
             titles = (title_of(intent.summary) or intent.role for intent in former.moved.get(file.path, ()))
             named = "; ".join(dict.fromkeys(titles))
-            parts.append(diff_part(f"Changed since in {file.path}" + f" ({named})" * bool(named), then, file))
+            attribution = f" ({named})" if named else ""
+            parts.append(diff_part(f"Changed since in {file.path}{attribution}", then, file))
         if file.path in former.made or (has_moved and file.path in may_write):
             parts.append(file_part("As it is now, to which your blocks apply", file))
     return parts

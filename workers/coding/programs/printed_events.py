@@ -19,8 +19,10 @@ from codeconvoy.workers.llm.prompt_store import EntryKind
 MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
 PREAMBLE_LINES = 5
-MAX_DOLLARS, MAX_TOKENS = 1e6, 2**40
-"""A reported cost above this is implausible, and is ignored."""
+MAX_DOLLARS = 1e6
+"""A reported cost of more dollars is implausible, and is ignored."""
+MAX_TOKENS = 2**40
+"""A reported count of more tokens is implausible, and is ignored."""
 ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
 """Models like to write it in bold, or as a heading."""
 _QUESTION_MARK = re.compile(rf"^[ #*_`]*{QUESTION}[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
@@ -158,7 +160,12 @@ def stored_reports(session: bytes, paths: EventPaths | None) -> list[Progress]:
 def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> Progress:
     fields = {name: _search(path, event) for name, path in msgspec.structs.asdict(paths).items() if path}
     piece = _encodable(str(fields.get("piece") or ""))
-    whole = (before.summary if before.is_piece else "") + piece if piece else _text(fields.get("summary"))
+    if not piece:
+        whole = _text(fields.get("summary"))
+    elif before.is_piece:
+        whole = before.summary + piece
+    else:
+        whole = piece
     session = _text(fields.get("session"))
     tasks = fields.get("background")
     may_sleep = bool(paths.woken) and not fields["woken"]

@@ -132,7 +132,9 @@ def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
     places = listed(
         [f"{', '.join(f'`{name}`' for name in names)} in {path}" for path, names in merged.items()]
     )
-    return bool(merged) * (
+    if not merged:
+        return ""
+    return (
         f"Read {places} again. Others have changed the same code, and a program has merged both versions "
         f"without understanding them. {_BOTH_SIDES} If all is right, end your turn without edits."
     )
@@ -140,7 +142,9 @@ def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
 
 def changes_message(changes: OtherChanges) -> str:
     """List what others have landed since the agent's last turn; empty if that is nothing."""
-    again = " Read the named files again before you rely on them." * any(c.paths for c in changes.values())
+    again = ""
+    if any(change.paths for change in changes.values()):
+        again = " Read the named files again before you rely on them."
     heading = f"These changes of others have landed in the meantime, and are in your copy.{again}"
     return f"{heading}\n{list_changes(changes)}" if changes else ""
 

@@ -35,7 +35,7 @@ def list_changes(changes: OtherChanges) -> str:
         for change in (*(change for change in ordered if change.diffs), *named[-MAX_CHANGES:])
         for entry in (_heading(change), *change.diffs)
     ]
-    shown = sum(length <= MAX_NOTICE_CHARS for length in accumulate(map(len, entries)))
+    shown = sum(1 for length in accumulate(map(len, entries)) if length <= MAX_NOTICE_CHARS)
     hidden = len(entries) - shown + len(named[:-MAX_CHANGES])
     more = [f"… and {hidden} more: see `git diff HEAD` and `git log`"] if hidden else []
     return "\n".join((*entries[:shown], *more)).rstrip()

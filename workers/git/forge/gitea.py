@@ -124,8 +124,9 @@ class GiteaForge(RestForge):
     async def create(
         self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
     ) -> PullRequest:
+        prefix = _DRAFT if is_draft else ""
         data = {
-            "title": _DRAFT * is_draft + title,
+            "title": prefix + title,
             "body": body,
             "head": branch if head == self.repository else f"{head.owner}:{branch}",
             "base": base,
@@ -134,7 +135,8 @@ class GiteaForge(RestForge):
 
     @override
     async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
-        title = _DRAFT * is_draft + _DRAFT_PREFIX.sub("", pull.title)
+        prefix = _DRAFT if is_draft else ""
+        title = prefix + _DRAFT_PREFIX.sub("", pull.title)
         await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"title": title}, PullJson)
 
     @override

@@ -144,10 +144,11 @@ class GitHubForge(RestForge):
                 line_comment.in_reply_to_id or line_comment.id,
             )
             is_on_line = line_comment.side != "LEFT" and line_comment.subject_type != "file"
+            line_number = (line_comment.original_line or 0) if is_on_line else 0
             location = CodeLocation(
                 line_comment.original_commit_id,
                 line_comment.path,
-                (line_comment.original_line or 0) * is_on_line,
+                line_number,
             )
             if state != "PENDING":
                 plain = line_comment.as_comment(

@@ -131,7 +131,7 @@ class GitHubChecks:
         runs = await self.api.read_pages(path, _CheckRun, "check_runs")
         red = {run.name for run in runs if run.conclusion in _RED and run.slug == _ACTIONS}
         workflows: dict[int | None, Hashable] = {}
-        if sum(run.name in red for run in runs) > len(red):
+        if sum(1 for run in runs if run.name in red) > len(red):
             with skipping("workflows of checks with the same name", skipped):
                 workflows = {run.check_suite_id: run.workflow for run in await self._workflow_runs(commit)}
         jobs = [((run.slug, workflows.get(run.batch)), run.batch, run) for run in runs]

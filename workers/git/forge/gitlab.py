@@ -225,8 +225,9 @@ class GitLabForge(Forge):
     async def create(
         self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
     ) -> PullRequest:
+        prefix = _DRAFT if is_draft else ""
         data = {
-            "title": _DRAFT * is_draft + _without_draft(title),
+            "title": prefix + _without_draft(title),
             "description": body,
             "source_branch": branch,
             "target_branch": base,
@@ -251,7 +252,8 @@ class GitLabForge(Forge):
 
     @override
     async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
-        title = _DRAFT * is_draft + _without_draft(pull.title)
+        prefix = _DRAFT if is_draft else ""
+        title = prefix + _without_draft(pull.title)
         await self._api.write("PUT", self._path_to(pull.number), {"title": title}, _MergeRequest)
 
     @override

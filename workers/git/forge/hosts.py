@@ -107,7 +107,8 @@ class ForgeHost:
             path = other.path.removeprefix(_folder(own.path))
         else:
             is_here, path = other.host in (own.host, *self.ssh_hosts), other.path
-        *groups, name = parts = path.removesuffix(".git").split("/")
+        parts = path.removesuffix(".git").split("/")
+        *groups, name = parts
         has_owner = len(groups) == 1 or (bool(groups) and self.kind is ForgeKind.GITLAB)
         is_valid = is_here and has_owner and all(map(_SEGMENT.fullmatch, parts))
         return RepositoryName("/".join(groups), name) if is_valid else None
@@ -171,7 +172,8 @@ def _host_of(url: str, environment: Mapping[str, str]) -> ForgeHost | None:
     if not known or known[0].kind is ForgeKind.GITHUB:
         # gh is logged in by host name, and only uses HTTPS.
         remote = Address.of(url)
-        address = known[0].url if known else f"https://{remote.authority if remote.is_web else remote.host}"
+        authority = remote.authority if remote.is_web else remote.host
+        address = known[0].url if known else f"https://{authority}"
         token = _token_of_gh(Address.of(address).authority, environment)
         ssh_hosts = known[0].ssh_hosts if known else ()
         host = ForgeHost(ForgeKind.GITHUB, address, _fixed(token), "gh auth token", ssh_hosts)

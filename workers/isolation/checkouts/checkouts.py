@@ -126,7 +126,8 @@ class Checkouts:
         edits = [file_change(edit, old) for edit in draft.edits]
         changes = await self._files.workspaces.changes(record.workspace, draft.start)
         if has_landed(record, changes):
-            old, edits = with_edits(old, edits), []  # people may have changed or dropped that work since
+            old = with_edits(old, edits)
+            edits = []
         rebased = await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
         if workspace == record.workspace:
             return rebased

@@ -130,7 +130,8 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
         ]
         # New files come last: they may be many, and nobody's work.
         for path in sorted(own, key=lambda path: (path not in work.tree.files, path)):
-            stat_result, known = listing.files[path], work.tree.files.get(listing.original(path))
+            stat_result = listing.files[path]
+            known = work.tree.files.get(listing.original(path))
             # A large file that is as the snapshot has it takes no room.
             content = reader.read(path, max(room, work.tree.length(known) if known else 0) + 1)
             if content is None:  # a running program has just removed it

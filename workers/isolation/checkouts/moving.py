@@ -167,7 +167,8 @@ class Mover:
         for path in older.submodules.keys() - tree.submodules.keys():
             directory.remove(f"{path}/.git")
         taken = [head for head in tree.history.heads if head not in older.history.heads]
-        snapshot = work.commits.snapshot = tree.commit(before, *taken)
+        snapshot = tree.commit(before, *taken)
+        work.commits.snapshot = snapshot
         branch, tip = current_branch(directory)
         committed, commit = tree, snapshot
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back

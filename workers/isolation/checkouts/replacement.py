@@ -69,7 +69,12 @@ def replace_files(
     try:
         # Deletions come first: a file may become a directory.
         for path in sorted(new, key=lambda path: (new[path] is not None, path)):
-            how = _How.TAKE if new[path] is None else _How.EXCHANGE if path in there else _How.CREATE
+            if new[path] is None:
+                how = _How.TAKE
+            elif path in there:
+                how = _How.EXCHANGE
+            else:
+                how = _How.CREATE
             if how is _How.TAKE and path not in there:
                 continue
             if clear and how is _How.CREATE and (blocker := directory.blocking_path(path)) is not None:

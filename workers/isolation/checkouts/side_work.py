@@ -73,7 +73,8 @@ async def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> S
 
 def _ranges(graph: CommitGraph) -> Iterator[_Range]:
     for number, stash in enumerate(graph.stashes):
-        place, parents = f"stash@{{{number}}}", graph.commits[stash].parents if stash in graph.commits else ()
+        place = f"stash@{{{number}}}"
+        parents = graph.commits[stash].parents if stash in graph.commits else ()
         yield from (_Range(place, head, stash) for head in parents[:1])
         yield from (_Range(place, _EMPTY_TREE, untracked) for untracked in parents[2:])
     unmerged = graph.commits.keys() - graph.ancestry(graph.head, {})
@@ -117,7 +118,8 @@ def _find_unapplied(
     edited, secrets, room = {edit.path: edit for edit in edits}, checkout.secrets, _MAX_BYTES
     with object_store() as store:
         for base, change in _parse_changes(output):
-            path, both = change.path, base + (change.content or b"")
+            path = change.path
+            both = base + (change.content or b"")
             # git prints a blob once, however many paths hold it.
             if (room := room - max(len(both), _MIN_CHANGE_BYTES)) < 0:
                 raise UnreadableCheckout("it is too large to be read")

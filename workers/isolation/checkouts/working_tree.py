@@ -36,8 +36,10 @@ class KnownVersions:
         """Files that held the snapshot's content when they were stamped."""
         self._generated: dict[str, _Stamp] = {}
         """Files that `prepare` has made and that git doesn't ignore."""
-        self._prepared, self._prepared_ns = frozenset[str](), 0
-        """Ignored files and folders that `prepare` has made, and the time when they were complete."""
+        self._prepared = frozenset[str]()
+        """Ignored files and folders that `prepare` has made."""
+        self._prepared_ns = 0
+        """The time when the prepared files were complete, in nanoseconds."""
 
     def note_untouched(self, files: Mapping[str, os.stat_result]) -> None:
         self._untouched |= {path: _Stamp(status.st_ino, status.st_ctime_ns) for path, status in files.items()}
@@ -60,7 +62,8 @@ class KnownVersions:
         return self._generated.get(path) == (status.st_ino, status.st_mtime_ns)
 
     def note_prepared(self, ignored: Iterable[str]) -> None:
-        self._prepared, self._prepared_ns = frozenset(ignored), time.time_ns()
+        self._prepared = frozenset(ignored)
+        self._prepared_ns = time.time_ns()
 
     def is_prepared(self, path: str, status: os.stat_result) -> bool:
         """Whether an ignored file was generated. In a generated folder, only unchanged files count."""

@@ -27,8 +27,12 @@ SHARED_FROM_BYTES = 64 * 1024**2
 """A folder of this size is shared instead of copied. Smaller ones are copied because rename(2) fails with
 EXDEV for a shared directory, as it does in a container."""
 COPY_SECONDS = 1800.0
-LAYER, COPIES, INPUTS = "layer", "copies", "inputs.json"
-"""Names in the directory of a result. The first two are laid out like the files of a sandbox."""
+LAYER = "layer"
+"""The folder of a result with the files that sandboxes share, laid out like a sandbox."""
+COPIES = "copies"
+"""The folder of a result with the files that are copied, laid out like a sandbox."""
+INPUTS = "inputs.json"
+"""The file of a result that lists the inputs from which it was made."""
 
 
 class Build(msgspec.Struct, frozen=True, kw_only=True):

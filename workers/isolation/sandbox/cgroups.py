@@ -102,7 +102,12 @@ def homes(cgroup: str, mountinfo: str) -> Mapping[str, Path]:
         fields, _, mounted = line.partition(" - ")
         root, point = fields.split()[3:5]
         kind, _, options = mounted.split()[:3]
-        names = options.split(",") if kind == "cgroup" else [""] if kind == "cgroup2" else []
+        if kind == "cgroup":
+            names = options.split(",")
+        elif kind == "cgroup2":
+            names = [""]
+        else:
+            names = []
         for name in names:
             path = own.get(name, "")
             if path.startswith(root) and ".." not in path.split("/"):

@@ -22,8 +22,10 @@ from codeconvoy.workers.isolation.toolchains.toolchains import CERTIFICATE_VARIA
 
 MAX_HEADER_BYTES = 16 * 1024
 _HERE = "127.0.0.1"
-_SOCKET_PORT, _PROXY_PORT = 61001, 61002
-"""Fixed ports above the kernel's range of ephemeral ports."""
+_SOCKET_PORT = 61001
+"""The port that leads to a forwarded socket. It is above the kernel's range of ephemeral ports."""
+_PROXY_PORT = 61002
+"""The port of the proxy, also above the range of ephemeral ports."""
 _FROM_CACHES = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_prefer_offline": "true"}
 """If downloads are off, the tools must still work with what `prepare` has left."""
 

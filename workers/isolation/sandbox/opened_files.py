@@ -127,7 +127,8 @@ class OpenedFiles:
         with self._shares.lock:
             if (share := self._shares.join(self, len(folders))) is None:
                 return ()
-            queue = self._queue = share[0]
+            queue = share[0]
+            self._queue = queue
             for folder in folders[: share[1]]:
                 with contextlib.suppress(OSError), queue.lock:
                     self._watches.append(queue.inotify.add_watch(f"{root}/{folder}", _WATCHED))

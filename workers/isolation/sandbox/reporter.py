@@ -79,7 +79,8 @@ pytest_load_initial_conftests.pytest_impl = {"tryfirst": True}  # type: ignore[a
 def pytest_runtest_logreport(report: Any) -> None:
     """Hook of pytest: a phase of a test has ended, here or in a worker of pytest-xdist."""
     if _reporter.depth == 1:
-        _reporter.passed += report.when == "call" and report.passed
+        if report.when == "call" and report.passed:
+            _reporter.passed += 1
         _reporter.failed += report.failed
 
 

@@ -92,8 +92,10 @@ _NAMESPACES = 0x7E020000
 """CLONE_NEW… of mount, cgroup, uts, ipc, user, pid and net."""
 _NEWTIME = 0x80
 """CLONE_NEWTIME; for clone these bits are a signal's number."""
-_TIOCSTI, _TIOCLINUX = 0x5412, 0x541C
-"""Type into a terminal."""
+_TIOCSTI = 0x5412
+"""The ioctl request that types into a terminal."""
+_TIOCLINUX = 0x541C
+"""The ioctl request that can paste into a virtual console."""
 _UNIX, _INET, _INET6, _NETLINK = 1, 2, 10, 16
 _STREAM, _DATAGRAM = 1, 2
 _PROTOCOLS = (0, 1, 6, 17, 58)

@@ -55,7 +55,10 @@ class GitIndex:
             at = bisect_left(paths, name, done, key=os.fsencode)
             parts.append(old[offsets[done] : offsets[at]])
             was_there = paths[at : at + 1] == [path]
-            count, done = count - was_there, at + was_there
+            done = at
+            if was_there:
+                count -= 1
+                done += 1
             if path in files and can_write(path):
                 parts.append(_encode(name, files[path], written.get(path)))
                 count += 1
@@ -85,7 +88,8 @@ class IndexChanges:
         self.rewritten(files, index)
 
     def rewritten(self, files: FileTable, index: bytes) -> None:
-        self._written, self._kept = files, self.added
+        self._written = files
+        self._kept = self.added
         self._checksum: bytes = index[-_CHECKSUM_BYTES:]
         self._staged: dict[str, str | None] = {}
         """The blobs that differ from the written ones."""

@@ -105,8 +105,10 @@ class LfsContents:
             (store / folder).chmod(0o755)
         (store / relative).write_bytes(content)
         (store / relative).chmod(0o444)
-        self._files[pointer.text], self._pointers[pointer.oid] = store / relative, pointer.text
-        self._size, self.largest = self._size + pointer.size, max(self.largest, pointer.size)
+        self._files[pointer.text] = store / relative
+        self._pointers[pointer.oid] = pointer.text
+        self._size = self._size + pointer.size
+        self.largest = max(self.largest, pointer.size)
         return True
 
     def smudge(self, blob: bytes) -> bytes:

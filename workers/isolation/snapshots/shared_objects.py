@@ -66,7 +66,8 @@ class SharedObjects:
             )
             if ref is None or isinstance(ref.target, str):  # a symbolic ref is not a tag
                 continue
-            first = target = ref.target
+            target = ref.target
+            first = target
             annotations: list[pygit2.Tag] = []
             while target not in self.repo and isinstance(tag := source.get(target), pygit2.Tag):
                 annotations.append(tag)

@@ -148,7 +148,8 @@ class SnapshotTree:
         recent = self.files if cloned_ns else self.committed.changes
         with Directory(path) as directory:
             if layer is None:
-                known = written = write_files(directory, self.on_disk, self.contents, recent, cloned_ns)
+                written = write_files(directory, self.on_disk, self.contents, recent, cloned_ns)
+                known = written
                 template = GitIndex(self.committed, written)
                 index = template.content
             else:
@@ -156,7 +157,8 @@ class SnapshotTree:
                 for name in (name for name in changes if name in layer.files):
                     directory.remove(name)
                 written = write_files(directory, present(changes), self.contents, recent)
-                template, index = layer.index, layer.index.patched(self.committed, written)
+                template = layer.index
+                index = layer.index.patched(self.committed, written)
                 known = {name: os.lstat(path / name) for name in present(self.files.since(self.committed))}
             make_repository(directory, ".git", self.history, self.commit(), self.committed, index)
             for name, entry in self.left_out.items():
@@ -222,7 +224,8 @@ class Snapshots:
                 history = await asyncio.to_thread(known.repositories.history, newest.history.heads)
                 if history == newest.history:
                     return newest
-            known.newest = tree = await self._read(workspace, known, newest, number)
+            tree = await self._read(workspace, known, newest, number)
+            known.newest = tree
             if tree.missing and (newest is None or tree.missing != newest.missing):
                 logger.warning(
                     "checkouts of workspace %s are incomplete: %s", workspace, describe_missing(tree)

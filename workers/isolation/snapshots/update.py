@@ -86,7 +86,9 @@ def plan_move(
     }
 
     def read(blob: str) -> bytes:
-        return edited[blob] if blob in edited else (new if blob in new.contents else old).contents.read(blob)
+        if blob in edited:
+            return edited[blob]
+        return (new if blob in new.contents else old).contents.read(blob)
 
     tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
     if tree.clashes:
@@ -106,7 +108,8 @@ def plan_move(
     _separate(move, wanted, mine)
     for path in paths | wanted.keys():
         if wanted.get(path) != mine.get(path):
-            move.files[path] = entry = wanted.get(path)
+            entry = wanted.get(path)
+            move.files[path] = entry
             if entry is not None and entry.blob not in new.contents:  # the program's, under another name
                 new.contents.add(entry.blob, read(entry.blob))
     return move

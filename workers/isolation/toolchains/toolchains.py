@@ -79,7 +79,8 @@ class Toolchains:
         if "RUSTUP_HOME" in self.variables:  # otherwise even a query of the version writes to that directory
             variables["RUSTUP_AUTO_INSTALL"] = "0"
         if self.virtual_environment is not None:
-            own = variables["VIRTUAL_ENV"] = f"{home}/{python_packages.ENVIRONMENT}"
+            own = f"{home}/{python_packages.ENVIRONMENT}"
+            variables["VIRTUAL_ENV"] = own
             folders.insert(folders.index(f"{self.virtual_environment}/bin"), f"{own}/bin")
         return {**variables, **self.variables, "PATH": ":".join(dict.fromkeys(folders))}
 

@@ -22,8 +22,10 @@ from codeconvoy.workers.token_command import (
     run_token_command,
 )
 
-LOGIN_SECONDS, LOGIN_PAUSE_SECONDS = 180.0, 600.0
-"""The time limit of a login command, and the least time between two runs. It may open a browser."""
+LOGIN_SECONDS = 180.0
+"""The time limit of a login command, in seconds."""
+LOGIN_PAUSE_SECONDS = 600.0
+"""The fewest seconds between two runs of a login command. It may open a browser."""
 _MODULES = {"aws": ("botocore",), "google": ("google.auth", "requests"), "azure": ("azure.identity",)}
 """The modules of each extra."""
 _REMEDIES = {
@@ -79,7 +81,8 @@ class RenewedCredentials:
     """The current credentials of one source."""
 
     def __init__(self, source: TokenSource) -> None:
-        self._source, self._token = source, RenewedToken(self._obtain, source.seconds)
+        self._source = source
+        self._token = RenewedToken(self._obtain, source.seconds)
         self._login_lock, self._next_login = threading.Lock(), float("-inf")
 
     async def get(self, refused: AccessGrant | None = None) -> AccessGrant:

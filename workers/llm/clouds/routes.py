@@ -81,7 +81,12 @@ def to_cloud(cloud: Cloud, project: str, path: str, body: bytes) -> tuple[str, b
     if path == MESSAGES:
         fields.setdefault("anthropic_version", _VERSIONS[cloud.platform])
     if cloud.platform is Platform.BEDROCK:
-        action = "count-tokens" if path == COUNT else _STREAMED if is_stream else "invoke"
+        if path == COUNT:
+            action = "count-tokens"
+        elif is_stream:
+            action = _STREAMED
+        else:
+            action = "invoke"
         sent = {name: value for name, value in fields.items() if name not in ("model", "stream")}
         return f"/model/{quote(model, safe=':')}/{action}", msgspec.json.encode(sent)
     place = f"/projects/{quote(project, safe=':')}/locations/{cloud.region_of(model)}"

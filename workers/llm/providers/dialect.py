@@ -31,8 +31,10 @@ BLOCKS = "system blocks"
 """The system text as a list, marked for the server's cache."""
 LIMITS = ("max_tokens", "max_completion_tokens")
 """Names of the limit of output tokens; more servers know the first one."""
-GEMINI_CONFIG, GEMINI_LIMIT = "generationConfig", "maxOutputTokens"
-"""Gemini's API has the limit within another field."""
+GEMINI_CONFIG = "generationConfig"
+"""The field of a Gemini request that contains the field of the output limit."""
+GEMINI_LIMIT = "maxOutputTokens"
+"""The field of Gemini's output limit, within `GEMINI_CONFIG`."""
 PAIRS = (frozenset(LIMITS), frozenset((STREAM, WHOLE)))
 """A request needs one of each."""
 

@@ -163,7 +163,8 @@ class Server:
         replies are asked for, if it can do that.
         """
         if end is End.CUT or (end is End.CLOSED and not {STREAM, WHOLE} & request.left_out):
-            self._unnamed += end is End.CLOSED
+            if end is End.CLOSED:
+                self._unnamed += 1
             never = self._unnamed >= UNNAMED and not self._names_reasons
             cause = "the server ended the stream without a finish reason"
             raise CallFailed(

@@ -105,7 +105,7 @@ class Response(ReplyReader):
                 inputs.get("cached_tokens") or 0,
                 inputs.get("cache_write_tokens") or 0,
             )
-            searches = sum(item.get("type") == "web_search_call" for item in response["output"])
+            searches = sum(1 for item in response["output"] if item.get("type") == "web_search_call")
             partial.surcharges = Surcharges(searches=searches, percent=percent_of(response))
             partial.usage = usage.get("input_tokens"), cached, usage.get("output_tokens")
 

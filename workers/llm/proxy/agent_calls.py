@@ -313,7 +313,8 @@ class AgentCalls:
             forwarded=forwarded,
         )
         reply = await self._waits.call(provider, call, receiver)
-        self._delivered[identity] += reply.is_withheld or not receiver.is_gone()
+        if reply.is_withheld or not receiver.is_gone():
+            self._delivered[identity] += 1
         if not asked.is_free:
             self.cut_by = self._describe_cut(reply, own_limit)
             self._server_cuts = reply.is_withheld and not self.cut_by
@@ -324,7 +325,8 @@ class AgentCalls:
         if not reply.usage_estimated:
             self._last_output = reply.usage.tokens_out
             has_cache = bool(reply.usage.tokens_cached or reply.tokens_written) and not reply.recorded
-            counted = CountedRequest.of(parts, reply.usage.tokens_in, (asked_at + CACHE_SECONDS) * has_cache)
+            cached_until = asked_at + CACHE_SECONDS if has_cache else 0.0
+            counted = CountedRequest.of(parts, reply.usage.tokens_in, cached_until)
             self._conversation.add(counted)
             if name := _conversation_key(model, parts):
                 await self._models.counts.change(name, lambda _state, _now: (counted, None))

@@ -140,7 +140,11 @@ def _bound(parts: Sequence[RequestPart]) -> int:
 
 
 def _listed(value: object) -> Sequence[object]:
-    return value if isinstance(value, list) else [] if value is None else [value]
+    if isinstance(value, list):
+        return value
+    if value is None:
+        return []
+    return [value]
 
 
 def _part(content: object, role: str | None) -> RequestPart:

@@ -103,8 +103,9 @@ def leave(
     if failed.failure in _CUT and failed.is_sent and not state.takes_many:
         if began >= state.began:
             return msgspec.structs.replace(_without_guess(state), cuts=0, broke_at=now), None
-        cuts += began >= state.broke_at
-        learned = int(cuts >= CUTS)
+        if began >= state.broke_at:
+            cuts += 1
+        learned = 1 if cuts >= CUTS else 0
     if not learned:
         return msgspec.structs.replace(state, cuts=cuts), None
     return msgspec.structs.replace(
@@ -142,7 +143,8 @@ class ConcurrentProvider(ProviderWrapper):
             NoPlace: no call was made.
             CallFailed: the call failed.
         """
-        call, clock = uuid.uuid4().hex, asyncio.get_running_loop().time
+        call = uuid.uuid4().hex
+        clock = asyncio.get_running_loop().time
         asked = clock()
         began = await self._enter(call, min(LONGEST_WAIT, request.deadline_seconds))
         rest = replace(request, deadline_seconds=request.deadline_seconds - (clock() - asked))

@@ -94,7 +94,12 @@ class MeteredProvider(ProviderWrapper):
             raise
         finally:
             spent = cost(billed)
-            assumption = _ESTIMATED if billed is None else price.assumption if price else ""
+            if billed is None:
+                assumption = _ESTIMATED
+            elif price:
+                assumption = price.assumption
+            else:
+                assumption = ""
             if meter is not None:
                 meter.count(spent, assumption)
             self._spent["assumed" if assumption else "told"].inc(spent.usd)

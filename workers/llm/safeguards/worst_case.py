@@ -12,8 +12,10 @@ from codeconvoy.workers.llm.provider import Call
 from codeconvoy.workers.llm.safeguards.budget_state import Need
 from codeconvoy.workers.llm.usage import NO_SURCHARGES, Tokens
 
-OVERHEAD_TOKENS, MESSAGE_TOKENS = 1_000, 50
-"""The most tokens that a server adds to a prompt, and to each of its messages."""
+OVERHEAD_TOKENS = 1_000
+"""The most tokens that a server adds to a prompt."""
+MESSAGE_TOKENS = 50
+"""The most tokens that a server adds to each message of a prompt."""
 LEAST_OUTPUT_TOKENS = 4_096
 """A budget that can't pay for a call's input and this much output is used up."""
 USUAL_AGENT_SECONDS = 600.0

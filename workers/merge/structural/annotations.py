@@ -39,7 +39,8 @@ class Annotation(NamedTuple):
 def annotations_of(syntax: Syntax, node: Node) -> Iterator[Annotation]:
     for name, value in _TAG.findall(field(node, "tag").replace(b'\\"', b'"')):
         parts = value.split(b",")
-        yield Annotation(name, b'"%s"' % parts[name == b"protobuf" and len(parts) > 1])
+        identifier = parts[1] if name == b"protobuf" and len(parts) > 1 else parts[0]
+        yield Annotation(name, b'"%s"' % identifier)
     for attached in _attached(syntax, node):
         if attached.type in _TYPES and (match := _PARTS.fullmatch(attached.text or b"")):
             yield Annotation(match[1], match[2].strip())

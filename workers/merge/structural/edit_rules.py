@@ -131,7 +131,7 @@ def _check_positions(base: Sequence[Item], ours: Matching, theirs: Matching) -> 
     """Refuse values whose meaning is their position, if both sides shift them."""
 
     def count(items: Sequence[Item]) -> int:
-        return sum(item.kind is ItemKind.POSITIONAL for item in items)
+        return sum(1 for item in items if item.kind is ItemKind.POSITIONAL)
 
     left, right = (
         [

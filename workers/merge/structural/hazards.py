@@ -62,7 +62,9 @@ def check_callers(parents: Sequence[Node], versions: Sequence[ItemList], slots: 
         for position, slot in enumerate(merged):
             item = slot[side]
             if not slot.base and item and item.kind is ItemKind.PARAMETER and own.index(item) != position:
-                before = own.index(item) - (own[0].text in (b"self", b"cls"))
+                before = own.index(item)
+                if own[0].text in (b"self", b"cls"):
+                    before -= 1
                 if any(count > before for count in _argument_counts(parents[side])):
                     raise Unmergeable(f"a call passes {item} by a position that the merge would change")
                 break
@@ -149,8 +151,9 @@ def _argument_counts(parameters: Node) -> Iterator[int]:
             and node.parent.type != "class_definition"
         ):
             yield sum(
-                child.type not in ("keyword_argument", "dictionary_splat", "comment")
+                1
                 for child in node.named_children
+                if child.type not in ("keyword_argument", "dictionary_splat", "comment")
             )
 
 

@@ -10,8 +10,10 @@ from codeconvoy.workers.merge.structural.items import Item, ItemKind, Unmergeabl
 MAX_COMPARISONS = 10_000
 """A replaced run with more pairs of old and new items is not searched for similar ones."""
 MAX_CHANGED_ITEMS = 2_000
-_EDITED, _RENAMED = 0.5, 0.7
-"""The shares of common words from which two items count as one."""
+_EDITED = 0.5
+"""The share of common words from which an item counts as an edit of another."""
+_RENAMED = 0.7
+"""The share of common words from which a definition counts as renamed."""
 
 
 class ItemHunk(NamedTuple):

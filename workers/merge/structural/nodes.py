@@ -105,10 +105,8 @@ class TreeMerge:
             tail := pick(*(b" " + text.strip() for text in tails))
         ) is None:
             raise Unmergeable(f"both sides change the comment behind {slot.base}")
-        text, comments = (
-            self._merge_text(items, depth),
-            self._merge_comments([item.comments for item in items], items),
-        )
+        text = self._merge_text(items, depth)
+        comments = self._merge_comments([item.comments for item in items], items)
         if all(comments + text + tail != item.content for item in items):
             self._note_comments(items)
         separator = pick(*(item.separator for item in items))
@@ -181,7 +179,7 @@ class TreeMerge:
         ours, theirs = (match(versions[BASE].items, side.items) for side in versions[1:])
         slots = combine(versions, ours, theirs)
         if _FORMULA.search(nodes[OURS].type):
-            changed = sum(len({item.text for item in slot if item}) > 1 for slot in slots)
+            changed = sum(1 for slot in slots if len({item.text for item in slot if item}) > 1)
             if ours.hunks or theirs.hunks or changed > 1:
                 raise Unmergeable(f"both sides change the expression {items[BASE]}")
         self.rules.update(rules_for(syntax, versions[BASE], ours, theirs))

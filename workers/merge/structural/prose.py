@@ -129,7 +129,10 @@ def _without_repeats(slots: Sequence[Slot]) -> Iterator[Slot]:
             added.clear()
         # Two new entries may well end alike, as in "The default is None."
         is_continuation = owner is not None and item.rank < owner.item.rank
-        owner = None if is_common else owner if is_continuation else slot
+        if is_common:
+            owner = None
+        elif not is_continuation:
+            owner = slot
         if is_common or is_continuation or added.setdefault(item.text, is_ours) == is_ours:
             yield slot
         elif item.text.startswith(b"- " if item.rank else (b"- ", b"* ")):

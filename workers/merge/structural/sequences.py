@@ -116,7 +116,8 @@ def _paragraph(items: Sequence[Item], run: Sequence[Item]) -> list[bytes]:
 def _by_rank(ours: deque[Slot], theirs: deque[Slot]) -> Iterator[Slot]:
     """Interleave two insertions only as far as the ranks demand. A common heading is written once."""
     while ours and theirs:
-        left, right = ours[0].item, theirs[0].item
+        left = ours[0].item
+        right = theirs[0].item
         is_sentence = (
             left.kind is ItemKind.PROSE and left.words and not left.text.startswith((b"/// `", b"//! `"))
         )

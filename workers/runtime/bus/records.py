@@ -58,7 +58,8 @@ class ReadAhead(Generic[R]):
             self._values, self._is_folding = {}, False
         for record in records:
             with suppress(Undecodable):
-                value = self._values[record.key, record.value] = decoded(self._codec, record, self._kind)
+                value = decoded(self._codec, record, self._kind)
+                self._values[record.key, record.value] = value
                 yield value
 
     def take(self, record: Record) -> R:

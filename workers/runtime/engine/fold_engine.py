@@ -77,9 +77,8 @@ class FoldEngine(Generic[S]):
         """
         context = self._context
         producer = context.bus.producer(f"{context.group}.{context.instance}")
-        consumer = self._consumer = context.bus.consumer(
-            context.group, [self._declared.topic], self, context.instance
-        )
+        consumer = context.bus.consumer(context.group, [self._declared.topic], self, context.instance)
+        self._consumer = consumer
         try:
             with woken_by(stop, consumer):
                 await self._turn(stop, consumer, producer)
@@ -133,7 +132,8 @@ class FoldEngine(Generic[S]):
         starts = await self._states.take(committed)
         self._metrics.rebalances.inc()
         # Readers wait for the tick that marks these partitions as live.
-        self._tick_at = self._active_at = asyncio.get_running_loop().time()
+        self._tick_at = asyncio.get_running_loop().time()
+        self._active_at = self._tick_at
         self._consumer.wakeup()
         return starts
 

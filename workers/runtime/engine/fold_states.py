@@ -62,7 +62,8 @@ class FoldStates(Generic[S]):
                 )
                 # The state holds records that are on no log any more, so it is folded again.
                 await self.discard(at.partition)
-                starts[at] = position = await self._store.take(at.partition, self._owner)
+                position = await self._store.take(at.partition, self._owner)
+                starts[at] = position
             live_from = max(min(offsets.offset, end) if offsets else 0, position)
             partition = Partition(at, position, live_from, RecentOutputs(self._limits.resend_seconds), end)
             await self._take_over(partition)

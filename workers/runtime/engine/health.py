@@ -37,15 +37,18 @@ class Health:
     interrupted_at: float = 0.0
 
     def __post_init__(self) -> None:
-        self.turned_at = self.progressed_at = self.clock()
+        self.turned_at = self.clock()
+        self.progressed_at = self.turned_at
 
     def started(self) -> None:
-        self.turned_at = self.progressed_at = self.clock()
+        self.turned_at = self.clock()
+        self.progressed_at = self.turned_at
         self.behind, self.failure, self.interruption = False, "", ""
         self.stopped.clear()
 
     def interrupted(self, why: str) -> None:
-        self.interruption, self.interrupted_at = why, self.clock()
+        self.interruption = why
+        self.interrupted_at = self.clock()
         self.turned(progressed=False, behind=True)
 
     def turned(self, *, progressed: bool, behind: bool) -> None:

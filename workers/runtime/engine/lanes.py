@@ -128,7 +128,8 @@ class Lanes:
         key = delivery.key
         lane = self._lanes.get(key)
         if lane is None:
-            lane = self._lanes[key] = Lane(key)
+            lane = Lane(key)
+            self._lanes[key] = lane
         lane.waiting.append(delivery)
         self._ready.promote(lane, delivery.priority)
         self.waiting += 1

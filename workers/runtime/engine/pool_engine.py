@@ -67,7 +67,8 @@ class PoolEngine:
     ) -> None:
         """`hurry` and `pause` are those of the `GracePeriod`. Without `loans`, it shares no tasks."""
         self._handler, self._context, self._topic = handler, context, topic
-        self._limits = limits = limits or PoolLimits()
+        limits = limits or PoolLimits()
+        self._limits = limits
         self._metrics = context.metrics
         self._consumer: Consumer
         self._producer: Producer

@@ -140,7 +140,8 @@ class PoolTasks:
             try:
                 await self._produce(outputs)
             except Refused as refused:
-                delivery.outputs = outputs = self._give_up(delivery, "refused", str(refused))
+                outputs = self._give_up(delivery, "refused", str(refused))
+                delivery.outputs = outputs
                 await self._produce(outputs)
         delivery.is_written = True
         if self._is_owned(delivery) or not delivery.is_leased:
@@ -155,7 +156,8 @@ class PoolTasks:
 
     def _give_up(self, delivery: Delivery, reason: str, detail: str, attempts: int = 1) -> Sequence[Outgoing]:
         """Return the records that are written in place of a task's outputs."""
-        record, detail = delivery.record, self._redact(detail)  # it may be the text of any error
+        record = delivery.record
+        detail = self._redact(detail)  # it may be the text of any error
         letter = self._context.dead_letter(record, reason, detail, attempts)
         self._tracing.fail(reason)
         return carried([letter, *self._handler.gave_up(record, detail)], context_in(record.headers))

@@ -102,7 +102,8 @@ class Contents:
         at = workspace, offset
         task = self._reading.get(at)
         if task is None:
-            task = self._reading[at] = asyncio.create_task(self._read_record(workspace, offset))
+            task = asyncio.create_task(self._read_record(workspace, offset))
+            self._reading[at] = task
             task.add_done_callback(partial(self._forget, at))
         return await asyncio.shield(task)
 

@@ -49,8 +49,10 @@ _Header = msgspec.defstruct(
     kw_only=True,
 )
 
-TASK_BYTES, UNIT_BYTES = 1_500, 300
-"""About what a task and a unit take in memory (measured)."""
+TASK_BYTES = 1_500
+"""About the bytes that a task takes in memory (measured)."""
+UNIT_BYTES = 300
+"""About the bytes that a unit takes in memory (measured)."""
 
 S = TypeVar("S")
 _pack = msgspec.msgpack.encode

@@ -36,8 +36,10 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.workspace_layout import file_field, round_field
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
-WORKSPACES, RESULTS = "workspaces", "results"
-"""The names of the projections: parts of their Redis keys and groups."""
+WORKSPACES = "workspaces"
+"""The name of the projection of workspaces, which is a part of its Redis keys and its group."""
+RESULTS = "results"
+"""The name of the projection of results, which is a part of its Redis keys and its group."""
 MAX_RESULTS = 20
 """The most results that are kept of one round, the latest ones. Each merge of its proposal may have one."""
 STORED_BYTES = 300

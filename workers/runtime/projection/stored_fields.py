@@ -64,7 +64,8 @@ class StoredFields:
                 loaded = await self.store.load(partition, (LIVE, *names))
             else:
                 loaded = await self._load_state(partition, key, names)
-            is_live, fields = loaded.fields[0] is not None, loaded.fields[1:]
+            is_live = loaded.fields[0] is not None
+            fields = loaded.fields[1:]
             return fields if is_live and is_enough(loaded.offset, fields) else None
 
         if (fields := await poll(load, PAUSES, self.seconds)) is not None:

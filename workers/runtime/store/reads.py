@@ -93,7 +93,7 @@ class BatchedReads:
         Raises:
             Unavailable: Redis can't be reached.
         """
-        left = sum(bool(fields) for _, fields in wanted)
+        left = sum(1 for _, fields in wanted if fields)
         if not left:
             return [()] * len(wanted)
         answer = _Answer(len(wanted), left)

@@ -169,7 +169,8 @@ class SnapshotCommands:
                 outcome = outcome_of_prepare(error)
             except (NoSandbox, ServiceFailed) as error:
                 outcome = CommandOutcome.unavailable(error)
-            result, ending = _describe_result(outcome), _describe_ending(outcome)
+            result = _describe_result(outcome)
+            ending = _describe_ending(outcome)
             return outcome
 
     def passes_of(self, command: str, name: str, tree: SnapshotTree) -> CommandPasses:

@@ -39,7 +39,7 @@ async def enter_for_pull_request(
     for commit in dict.fromkeys(filter(None, (entered.commit, tip))):
         await remote.check_branch(view, commit)
     only_pushed = "; the remote is not on a forge with a token, so the branch will only be pushed"
-    start = entered.start + only_pushed * (remote.forge is None)
+    start = entered.start + only_pushed if remote.forge is None else entered.start
     return Entered(await remote.access.view(view.name), start, entered.commit)
 
 

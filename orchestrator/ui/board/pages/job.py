@@ -115,7 +115,9 @@ def _dependencies(lanes: Sequence[TaskView]) -> list[tuple[int | None, int, int]
 def _last_green(job: JobState, gate: GateState | None) -> int:
     """Return the last change that has passed the check; -1 if none has."""
     if gate is not None:
-        return -1 if gate.green is None else gate.green - (not gate.is_green_at(gate.green))
+        if gate.green is None:
+            return -1
+        return gate.green if gate.is_green_at(gate.green) else gate.green - 1
     results = (state.result for state in job.tasks.values())
     return max(
         (result.snapshot for result in results if isinstance(result, Checked) and result.passed), default=-1

@@ -46,7 +46,7 @@ async def show(visit: Visit) -> PageView:
     read_undone = partial(_read_undone, visit, [job for family in shown for job in family])
     values = {
         "results": [inbox for inbox in inboxes if inbox.is_pending][:MAX_RESULTS],
-        "more_results": sum(inbox.is_pending for inbox in inboxes) - MAX_RESULTS,
+        "more_results": sum(1 for inbox in inboxes if inbox.is_pending) - MAX_RESULTS,
         "max_goals": MAX_GOALS,
         "goals_now": lambda view: goals_now(view, of_job.get(view.job.job_id)),
         "needs": sorted(needs, key=lambda attention: attention.job.ended),

@@ -36,7 +36,8 @@ _QUOTED_CHARS = 200
 
 
 async def show(visit: Visit) -> PageView:
-    (job, state), fleet = await visit.task(), visit.fleet
+    job, state = await visit.task()
+    fleet = visit.fleet
     task = state.task
     view = await read_view(visit, job)
     transcript, _ = await fleet.prompts().transcript(task.workspace, task.task_id)

@@ -168,7 +168,8 @@ def application(
 
     def body() -> ANSI:
         rows, columns = output.get_size()
-        return formatted(view.lines(columns, max(1, rows - len(footer()) - INPUT_ROWS * is_typing())))
+        input_rows = INPUT_ROWS if is_typing() else 0
+        return formatted(view.lines(columns, max(1, rows - len(footer()) - input_rows)))
 
     label = BeforeInput(lambda: [("bold", view.prompt.label if view.prompt else "")])
     entry = Window(

@@ -26,7 +26,8 @@ class Page:
             self._rows, self._wrapped, self._width = [], 0, width
         for text in self.texts[self._wrapped :]:
             self._rows += text.wrap(console, width, overflow="fold")
-        self._wrapped, self._height = len(self.texts), max(1, height - 1)
+        self._wrapped = len(self.texts)
+        self._height = max(1, height - 1)
         last = max(0, len(self._rows) - self._height)
         top = last if self._top is None else min(self._top, last)
         rows = self._rows[top : top + self._height]

@@ -52,7 +52,8 @@ class LiveView(FullScreenView):
         # The phrases for checks count seconds, while nothing else changes.
         version = job.job.facts, job.observed, job.observed.checks, job.timeline and job.timeline.job.facts
         if version != self._version:
-            self._version, self.goals = version, goals_of(job)
+            self._version = version
+            self.goals = goals_of(job)
         self._job = job
         if not job.job.ended:
             self.has_content.set()

@@ -81,7 +81,8 @@ def request_lines(requests: Sequence[Request], width: int, height: int) -> list[
     lines: list[Text] = []
     for number, request in enumerate(requests):
         left, later = height - len(lines), len(requests) - number - 1
-        if number and left < _LEAST_LINES + len(request.commands) - 1 + bool(later):
+        lines_for_later = 1 if later else 0
+        if number and left < _LEAST_LINES + len(request.commands) - 1 + lines_for_later:
             more = f"… {counted(later + 1, 'other request')} for you: convoy status"
             return [*lines, Text(more, "yellow")]
         lines += _lines(request, width, max(left // 2, left - _LEAST_LINES * later))

@@ -37,6 +37,6 @@ def _outcome(state: TaskState) -> str:
 
 def review_summary(job: JobState) -> str:
     authors = {state.author for state in job.tasks.values() if state.author}
-    accepted = sum(bool(job.tasks[author].changed) for author in authors)
+    accepted = sum(1 for author in authors if job.tasks[author].changed)
     votes = f"{counted(job.tally.approvals, 'approval')}, {counted(job.tally.rejections, 'rejection')}"
     return f"{accepted} of {counted(len(authors), 'change')} accepted; {votes}"

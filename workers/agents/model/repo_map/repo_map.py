@@ -111,12 +111,13 @@ def make(
                 kept.append(Line(item.path, definition.line, definition.text))
                 used += _bytes(definition.text)
     others = [other for other in nearest(outlines, path) if other != path]
+    other_files = files - 1 if path in outlines else files
     return RepoMap(
         tokens=size,
         lines=tuple(kept),
         paths=tuple(_fitting(others, limit)),
         own=tuple(sorted(name for name in set(own) if name in outlines and name != path)),
-        files=files - (path in outlines),
+        files=other_files,
     )
 
 
@@ -155,7 +156,7 @@ def show(whole: RepoMap, limit: int, in_full: Collection[str]) -> MapExcerpt:
         text="\n".join((*_drawn(chosen), *listed)),
         defined=len(defined),
         listed=len(listed),
-        files=whole.files - sum(path in in_full for path in whole.own),
+        files=whole.files - sum(1 for path in whole.own if path in in_full),
     )
 
 

@@ -32,9 +32,11 @@ INTERRUPTS: dict[int, int] = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: sign
 """Maps a signal to this process to the signal that the command's process group gets."""
 END_SECONDS = 10.0
 """Timeout for killed processes to end."""
-_FILLED_A_SECOND, _MAX_PAUSE_SECONDS = 8 * 1024**3, 0.5
-"""About the bytes of new memory that a few cores can touch in a second. Looking all the time would cost each
-waiting agent a hundredth of a core."""
+_FILLED_A_SECOND = 8 * 1024**3
+"""About the bytes of new memory that a few cores can touch in a second."""
+_MAX_PAUSE_SECONDS = 0.5
+"""The most seconds between two looks at the memory. Looking all the time would cost each waiting agent a
+hundredth of a core."""
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 
 

@@ -18,8 +18,18 @@ STAGE = f"{MEMORY}/files"
 """Holds all files of a sandbox. An overlay needs its work directory beside it."""
 SOCKETS = 12
 """Ports on which the worker can listen inside: for the model, the web, and mirrors on its loopback."""
-CHECKOUT, HOME, TEMPORARY, SHARED_MEMORY, LIBRARY, READ_ONLY = "checkout", "home", "tmp", "shm", "lib", "ro"
-"""Directories below the stage. The command's user may write to the first four."""
+CHECKOUT = "checkout"
+"""The writable directory below the stage that holds the checkout."""
+HOME = "home"
+"""The writable directory below the stage that is the command's home."""
+TEMPORARY = "tmp"
+"""The writable directory below the stage for temporary files."""
+SHARED_MEMORY = "shm"
+"""The writable directory below the stage for shared memory."""
+LIBRARY = "lib"
+"""The directory below the stage with the worker's files, which the command may only read."""
+READ_ONLY = "ro"
+"""The directory below the stage for read-only mounts."""
 WRITABLE = (CHECKOUT, HOME, TEMPORARY, SHARED_MEMORY)
 NOBODY = 65534
 

@@ -7,8 +7,10 @@ from confluent_kafka import KafkaError, KafkaException
 
 from codeconvoy.workers.runtime.bus.kafka.client import Settings
 
-ASK_SECONDS, ANSWER_SECONDS = 5.0, 1.0
-"""How often a client is asked whether it reaches a broker, and how long that may take."""
+ASK_SECONDS = 5.0
+"""The seconds between two checks of whether a client reaches a broker."""
+ANSWER_SECONDS = 1.0
+"""The seconds that one check may take."""
 QUIET_FACTOR = 6
 """Questions are so much rarer while the last one was answered, and nothing depends on a quick result."""
 UNANSWERED = 3

@@ -40,8 +40,10 @@ from codeconvoy.workers.runtime.bus.protocol import (
 )
 from codeconvoy.workers.runtime.bus.record_limits import check_limits
 
-_SLICE_SECONDS, _IDLE_SLICE_SECONDS = 0.02, 0.5
-"""The shortest and the longest wait for a record. It can't be interrupted, so other requests wait, too."""
+_SLICE_SECONDS = 0.02
+"""The shortest wait for a record, in seconds."""
+_IDLE_SLICE_SECONDS = 0.5
+"""The longest wait for a record, in seconds. It can't be interrupted, so other requests wait, too."""
 _IDLE_SHARE = 0.04
 """Each wait costs CPU, so it grows to this share of the time since the last record."""
 _IDLE_POLL_SECONDS = 2.0

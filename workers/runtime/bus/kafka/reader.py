@@ -149,7 +149,8 @@ class KafkaReader(Reader):
     def _read(self, partition: TopicPartition, offset: int, max_records: int, timeout: float) -> list[Record]:
         if self._at != partition or not self._delivered <= offset <= self._position(partition):
             self._at = partition
-            self._passed[partition] = self._delivered = offset
+            self._passed[partition] = offset
+            self._delivered = offset
             self._find_leaders(self._consumer, partition.topic)
             self._consumer.assign([as_kafka(partition, offset)])
         deadline = time.monotonic() + timeout

@@ -135,7 +135,8 @@ def parse_failures(content: bytes) -> list[FailedCase]:
 def _parse(content: bytes, path: str, project: str = "") -> "_Cases":
     cases = _Cases(path, project)
     parser = expat.ParserCreate()
-    parser.StartElementHandler, parser.EndElementHandler = cases.start, cases.end
+    parser.StartElementHandler = cases.start
+    parser.EndElementHandler = cases.end
     parser.CharacterDataHandler, parser.buffer_text = cases.take_text, True
     parser.StartDoctypeDeclHandler = _refuse_doctype
     try:
@@ -183,7 +184,8 @@ class _Cases:
         self._open.append(tag)
 
     def _fail(self, message: str) -> None:
-        self._result, line = "failed", self._attributes.get("line", "")
+        self._result = "failed"
+        line = self._attributes.get("line", "")
         number = int(line) if re.fullmatch(r"[0-9]{1,9}", line) else 0
         file = self._attributes.get("file", "")
         self.failures.append(FailedCase(self._case, self._suite, file, number, message[:MAX_NAME_CHARS]))

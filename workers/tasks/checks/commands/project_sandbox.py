@@ -86,7 +86,8 @@ class ProjectSandbox:
             last_output = time.monotonic()
         exit_code, seconds = await session.wait(), time.monotonic() - begun
         self.log.note("[stopped at its time limit]" if session.timed_out else f"[exit status {exit_code}]")
-        output = excerpt = printed.content().decode(errors="replace")
+        output = printed.content().decode(errors="replace")
+        excerpt = output
         if session.timed_out:
             status = CheckOutcome.TIMED_OUT
             cause = f"stopped after {self.limits.wall_seconds:.3g} s, its time limit"

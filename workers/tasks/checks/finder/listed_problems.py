@@ -197,6 +197,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     problems.sort(key=lambda problem: (problem.path, problem.line))
     command = _ENTER_FOLDER.sub("", without_quotes(run.command))
     has_stopped = has_stopped or bool(_CUT_OFF.search(command))
+    change_directory = f"cd {shlex.quote(run.directory)}\n" if run.directory else ""
     return ProblemList(
         problems,
         is_partial=bool(problems) and (has_stopped or any(map(is_syntax_error, problems))),
@@ -204,7 +205,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
         own_total=own_total,
         has_failed=bool(run.status),
         failed_tests=find_failed_tests(f"{stdout}\n{stderr}"),
-        command=f"cd {shlex.quote(run.directory)}\n" * bool(run.directory) + run.command,
+        command=change_directory + run.command,
     )
 
 
@@ -296,7 +297,7 @@ def _require_clean_run(run: FinderRun, sections: list[Section], stderr: str, pat
         reason = f"it failed with status {run.status} and named no problem{_quote(stderr, stdout)}"
         is_silent = not (stdout + stderr).strip() or any(map(_SEARCH.search, stdout.split("\n")[-3:]))
         hint = ". If a search in it has found nothing, put `|| true` after that search"
-        raise UnreadableFinder(reason + hint * is_silent)
+        raise UnreadableFinder(reason + hint if is_silent else reason)
     # A script may ignore the statuses of its commands, so 0 is no proof.
     for output in (stderr, stdout):
         if failure := _FAILURE.search(output) or _COUNTED_FAILURES.search(output):

@@ -41,8 +41,10 @@ from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 MAX_OUTPUT_BYTES = 256 * 1024**2
 """The size of a finder's output and reports together."""
 MAX_LOGGED_CHARS = 64 * 1024
-REMEMBERED_PROBLEMS, PROBLEMS_PER_TREE = 3 * MAX_PROBLEMS, 20_000
-"""The size of the memory, and what each tree counts at least."""
+REMEMBERED_PROBLEMS = 3 * MAX_PROBLEMS
+"""The most problems that are remembered, over all trees."""
+PROBLEMS_PER_TREE = 20_000
+"""Each remembered tree counts as at least so many problems."""
 _MAX_MANIFEST_BYTES = 1024**2
 _NARROW = "Narrow the finder to some folders or rules, and run one campaign after the other"
 
@@ -83,7 +85,8 @@ class SandboxFinders(Finders):
             return census
         run = await self._run(finder, tree, seconds, log, is_fresh)
         log.note(last_lines(f"{run.stdout}{run.stderr}", MAX_LOGGED_CHARS).rstrip("\n"))
-        census = self._known[key] = await asyncio.to_thread(_census_of, run, tree)
+        census = await asyncio.to_thread(_census_of, run, tree)
+        self._known[key] = census
         return census
 
     async def _run(

@@ -18,14 +18,18 @@ from codeconvoy.schemas.campaign_records import Demand, LeftProblem, Share, Shar
 from codeconvoy.schemas.results import Found
 from codeconvoy.workers.tasks.checks.finder.census import Census, Counted
 
-MIN_SIZE, MAX_SIZE = 20, 100
-"""The most problems in one task: normally, and in the largest campaigns."""
+MIN_SIZE = 20
+"""The most problems in one task of a normal campaign."""
+MAX_SIZE = 100
+"""The most problems in one task of the largest campaigns."""
 PREFERRED_TASKS = 2_000
 """A campaign gets larger tasks if it would have more than these."""
 PROBLEMS_PER_FILE = 4
 """A file counts as at least so many problems: its agent has to read it."""
-MIN_EQUAL, MIN_EQUAL_FILES = 10, 3
-"""A message may have one cause if it is listed so often, and in so many files."""
+MIN_EQUAL = 10
+"""The fewest problems with an equal message that suggest a single cause."""
+MIN_EQUAL_FILES = 3
+"""The fewest files with an equal message that suggest a single cause."""
 MAX_CAUSES = 200
 """Messages whose cause one campaign looks for."""
 MAX_EXAMPLES = 50

@@ -84,7 +84,7 @@ def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss |
         return Miss(_RETURNS, new)
     # Without problems of its own a change may come after the campaign's end, when nobody would fix the rest.
     caused = _caused(after, new, change) if own else new
-    if caused and len(caused) + bool(own) > len(fixed):
+    if caused and len(caused) + (1 if own else 0) > len(fixed):
         return None if _were_hidden(before, after, len(fixed), new, change) else _no_fix(len(fixed), caused)
     if len(caused) < len(new) <= FEW_REVEALED and not (change.knows_revealed or before.is_partial):
         reason = (
@@ -130,7 +130,7 @@ def _stops_finder(
         return not is_next_tool or bool(_in_written_lines(after, new, change))
     # An earlier tool of a chain fails now: of the whole list, only new problems in its own files are left.
     suspects = new if before.may_be_chain else _caused(after, new, change)
-    in_own_files = sum(problem.path in change.paths for problem in suspects)
+    in_own_files = sum(1 for problem in suspects if problem.path in change.paths)
     return are_all_gone and not are_own and 0 < in_own_files == len(new)
 
 

@@ -148,7 +148,8 @@ class Inspection:
             before, after = await self._result(0), await self._result(prefix)
             findings += await asyncio.to_thread(by_runs.lost_tests, diff, before, after)
         if diff.alters_tests or (diff.moves_tests and not self._settings.check_report):
-            before, after = await self._result(0), await self._result(prefix)
+            before = await self._result(0)
+            after = await self._result(prefix)
 
             async def outdated(attempt: int) -> list[CheckFinding]:
                 old = await self._run(prefix, tuple(diff.test_paths), attempt) if diff.changes_code else None

@@ -20,8 +20,12 @@ from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
 from codeconvoy.workers.tasks.checks.time_limits import overdue_after
 
-MIN_BATCH, FIRST_BATCH, MAX_BATCH = 4, 16, 64
-"""The bounds of a stack's size, and the size at the start."""
+MIN_BATCH = 4
+"""The lowest limit on the number of proposals in a stack."""
+FIRST_BATCH = 16
+"""The limit on the number of proposals in a stack at the start."""
+MAX_BATCH = 64
+"""The highest limit on the number of proposals in a stack."""
 MAX_FAILED_TREES = 32
 """The number of trees outside the stack whose failures are kept."""
 MAX_RUNS = 32
@@ -59,7 +63,8 @@ class CheckMemory:
         for change in landed:
             # A commit may also bring files that no change lists.
             tree ^= _difference(change.files) ^ (_hash(change.commit) if change.commit else 0)
-        self.head, self.trees = stack.head.changes, [tree]
+        self.head = stack.head.changes
+        self.trees = [tree]
         for item in stack.items:
             self.trees.append(self.trees[-1] ^ _difference(item.changed))
         stacked = {tree: self.runs.pop(tree, [])[-MAX_RUNS:] for tree in dict.fromkeys(self.trees)}

@@ -48,7 +48,7 @@ def _may_be_old(new: frozenset[ReportedTest], head: JunitReport, report: JunitRe
     excused = set(new & head.skipped)
     if head.failed <= report.failed:
         return excused
-    before, after = (sum(test.is_module for test in junit.failed) for junit in (head, report))
+    before, after = (sum(1 for test in junit.failed if test.is_module) for junit in (head, report))
     loads_as_much = after <= before and len(report.passed) >= len(head.passed)
     moved = {test.name for test in head.passed - report.passed}
     unseen = new - head.passed

@@ -120,7 +120,8 @@ def _go_one_at_a_time(evidence: Evidence) -> Move:
 
 def _land_on_red(evidence: Evidence, run: CheckRun, move: Move) -> Move:
     """Make a move that relies on a red head, if the head still fails in the same way after a run."""
-    *_, before, latest = failures = latest_failures(evidence.verdicts(0))
+    failures = latest_failures(evidence.verdicts(0))
+    *_, before, latest = failures
     is_steady = _failure_of(before) == _failure_of(latest) or len(failures) >= FLAKY_FAILURES
     is_later = latest.order > run.order or latest is run  # a prefix may have exactly the head's files
     return move if is_steady and is_later else _RUN_HEAD

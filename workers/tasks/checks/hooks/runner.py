@@ -94,7 +94,8 @@ class HookRunner:
             Unavailable: there is no sandbox.
         """
         may_be_broken = any(map(CONFIGURATION.search, after.files.since(before.files)))
-        changed = unchanged = HookResult()
+        unchanged = HookResult()
+        changed = unchanged
 
         async def refuses_change() -> bool:
             nonlocal changed

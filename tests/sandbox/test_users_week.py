@@ -9,6 +9,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions.apply import ApplyOptions, prepare_apply
 from codeconvoy.orchestrator.actions.apply_check import MergeRefused
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.views.inbox import ResultState, read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
@@ -145,7 +146,7 @@ class Week:
         if self.random.random() < 0.3:
             self.agent.meanwhile = self.random.choice([self.commit, self.conflict, self.rename, self.amend])
             print("   meanwhile", self.agent.meanwhile.__name__)
-        job = self.jobs.run(*requests)
+        job = self.jobs.run(*requests, owner=current_owner(), has_default_owner=True)
         self.branch.goals += [Goal(goal_ids(job)[request], [request]) for request in requests]
         self.check_job(job)
 

@@ -232,6 +232,10 @@ async def _find_candidates(
     own = owned_by(owner or "", known, may_adopt=work.may_adopt)
     if not owner:
         own = with_successors(origin, own) or own
+    if earlier is not None and owner == "" and not (work.check or work.is_again):
+        # A stranger's job may have carried the result away and failed. No check would notice that here.
+        while own and own[-1].name != origin and await why_red(access, own[-1].name, work):
+            own.pop()
     why_foreign = ""
     if known and not own:
         other = owner_of(known[-1], known) or "jobs without an owner"

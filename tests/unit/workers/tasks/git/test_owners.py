@@ -135,6 +135,14 @@ def test_a_job_without_an_owner_avoids_red_work_unless_it_continues_it(repo, job
     assert mended.spec.workspace == failed.spec.workspace
 
 
+def test_an_unchecked_follow_up_avoids_the_red_work_of_a_later_ticket(repo, jobs):
+    first = jobs.end_of(jobs.submit("n1"))
+    end_with_check(jobs, jobs.submit("red", check="test"), passed=False)
+    later = jobs.end_of(start_follow_up(jobs, first))
+    assert later.status is JobStatus.SUCCEEDED
+    assert pending(repo, later.published.branch) == ["n1"]
+
+
 def test_an_owner_builds_on_their_own_red_work(repo, jobs):
     end_with_check(jobs, jobs.submit("red", check="test", **ANN), passed=False)
     assert pending(repo, jobs.run("fix", **ANN)[0]) == ["fix", "red"]

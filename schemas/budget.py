@@ -184,7 +184,8 @@ class CapUse(NamedTuple):
 def cap_uses(amounts: Amounts, budget: Budget) -> list[CapUse]:
     uses = []
     if budget.usd or budget.task_usd:
-        uses.append(CapUse(dollars(amounts.usd), dollars(budget.usd) if budget.usd else ""))
+        cap_text = dollars(budget.usd) if budget.usd else ""
+        uses.append(CapUse(dollars(amounts.usd), cap_text))
     if budget.tokens:
         uses.append(CapUse(f"{amounts.tokens:,}", f"{budget.tokens:,} tokens"))
     if budget.seconds:

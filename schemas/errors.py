@@ -69,7 +69,8 @@ class ServiceFailed(Unavailable):
         self.cause = f"service {name!r} {what}"
         """The reason without the log."""
         remedy = f"Correct services.{name}, or install its server; `convoy shell` starts it the same way"
-        super().__init__("Sandbox", f"{self.cause}. Its log:\n{log}" if log else self.cause, remedy)
+        reason = f"{self.cause}. Its log:\n{log}" if log else self.cause
+        super().__init__("Sandbox", reason, remedy)
 
 
 class Exhausted(Unavailable):

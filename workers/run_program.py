@@ -114,9 +114,10 @@ async def run_program_async(
     """
     import asyncio  # `convoy merge` imports this module, and is started once for each file
 
+    stdin = subprocess.PIPE if isinstance(given, bytes) else given
     process = await asyncio.create_subprocess_exec(
         *argv,
-        stdin=subprocess.PIPE if isinstance(given, bytes) else given,
+        stdin=stdin,
         stdout=output or subprocess.PIPE,
         stderr=output or subprocess.PIPE,
         env=environment,

@@ -101,14 +101,16 @@ class Leftovers:
         for task_id in _first_tasks(unit):
             state = self.job.tasks[task_id]
             task = state.task
+            own_goal = "" if task.goal == self.spec.goal else task.goal
+            own_priority = None if task.priority == self.spec.priority else task.priority
             spec = TaskSpec(
                 role=task.role,
                 path=task.path,
-                goal="" if task.goal == self.spec.goal else task.goal,
+                goal=own_goal,
                 reads=task.reads,
                 id=state.name,
                 needs=TaskView(self.job, state).needs,
-                priority=None if task.priority == self.spec.priority else task.priority,
+                priority=own_priority,
             )
             earlier = RetriedTask(index=0, is_done=is_finished)
             if kind_of(task.work).takes_messages:
@@ -131,13 +133,15 @@ class Leftovers:
             feedback = "".join(task.feedback[-1:])
         else:
             feedback = ""
+        continues = (task.task_id, *task.continues) if has_work else ()
+        kept_feedback = "" if is_done else feedback[:MAX_REASON_CHARS]
         progress = RetriedTask(
             index=0,
-            continues=(task.task_id, *task.continues) if has_work else (),
+            continues=continues,
             changed=changed,
             is_done=is_done,
             messages=without_answer(state).task.messages,
-            feedback="" if is_done else feedback[:MAX_REASON_CHARS],
+            feedback=kept_feedback,
         )
         return with_veto(self.job, state, progress)
 

@@ -86,9 +86,8 @@ async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Con
     if job.ended:
         _check_needs(job, state, jobs)
         spec = follow_up(job, [without_answer(state)], len(continuing_jobs(jobs, [state])), jobs)
-        return Continuation(
-            job, state, spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
-        )
+        successor = spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+        return Continuation(job, state, successor)
     if not takes_messages(job):
         return Continuation(job, state, is_ending=True)
     if usd not in (None, job.spec.budget.usd):

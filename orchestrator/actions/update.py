@@ -59,9 +59,8 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     if has_all_goals(latest) and await asyncio.to_thread(_is_up_to_date, view, fleet.cache):
         return Continuation(latest)
     spec = plan_update(view, on_result, jobs)
-    return Continuation(
-        latest, successor=spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
-    )
+    successor = spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+    return Continuation(latest, successor=successor)
 
 
 def _has_worked_on(job: JobState, view: WorkspaceView) -> bool:
@@ -80,7 +79,8 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     updates = [other.job_id for other in jobs if other.spec and other.spec.retry.is_update and other.ended]
     key = ids.derived("update", view.name, on_result[0].job_id, *updates[:1])
     spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
-    spec = replace(spec, ref=view.base.ref, escalate=spec.escalate if job.spec.mode is JobMode.GOALS else "")
+    escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""
+    spec = replace(spec, ref=view.base.ref, escalate=escalate)
     if not spec.check and view.base.check:  # a job without a check is held to that of its workspace
         spec = replace(spec, check=view.base.check)
     link = view.published.pull_request if view.published else None

@@ -112,11 +112,13 @@ def find_connection(settings: Settings) -> Connection:
     explicit = settings.model_fields_set
     announced = read_connection(settings.data)
     if announced is not None and settings.kafka in ("", announced.kafka):
+        prefix = settings.prefix if "prefix" in explicit else announced.prefix
+        partitions = settings.partitions if "partitions" in explicit else announced.partitions
         return Connection(
             kafka=announced.kafka,
             redis=settings.redis or announced.redis,
-            prefix=settings.prefix if "prefix" in explicit else announced.prefix,
-            partitions=settings.partitions if "partitions" in explicit else announced.partitions,
+            prefix=prefix,
+            partitions=partitions,
             embedded=announced.embedded,
         )
     remedy = "or run `convoy up` in this directory, which finds or starts one"

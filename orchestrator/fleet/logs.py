@@ -71,7 +71,8 @@ def log_to_stderr(level: str, redact: Redact, traced: logging.Filter | None = No
     """Log lines from this level on to stderr, and what ends a thread; the lines of clients that repeat
     themselves without repetitions. `traced` gives each record its `trace`, which ends its line."""
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(Discreet(redact, FORMAT if traced is None else TRACED_FORMAT))
+    line_format = FORMAT if traced is None else TRACED_FORMAT
+    handler.setFormatter(Discreet(redact, line_format))
     handler.addFilter(_name_component)
     if traced is not None:
         handler.addFilter(traced)

@@ -30,11 +30,13 @@ def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
     authors = () if current.generate == default.generate else current.generate
     if roles[spec.planner].kind is not RoleKind.EDIT:
         authors = tuple(name for name in authors if name != spec.planner)
+    reviewers = () if current.review == default.review else current.review
+    testers = () if current.test == default.test else current.test
     pipeline = replace(
         current,
         generate=authors or (spec.planner,),
-        review=() if current.review == default.review else current.review,
-        test=() if current.test == default.test else current.test,
+        review=reviewers,
+        test=testers,
     )
     return replace(spec, pipeline=pipeline, plans_goals=True)
 
@@ -62,9 +64,11 @@ def planned_job(job: JobState) -> JobSpec:
     if job.spec is None or job.planned is None:
         raise BadInput("job", f"{job.job_id} has no plan", f"See its state: convoy watch {job.job_id}")
     was_chosen = job.imported is not None and job.imported.choice is not None
+    workspace = "" if was_chosen else job.spec.workspace
+    owner = "" if job.spec.has_default_owner else job.spec.owner
     return replace(
         job.spec,
-        workspace="" if was_chosen else job.spec.workspace,
+        workspace=workspace,
         tasks=job.planned.tasks,
         pipeline=replace(job.spec.pipeline, generate=()),
         files=(),
@@ -73,7 +77,7 @@ def planned_job(job: JobState) -> JobSpec:
         plans_goals=False,
         plan_only=False,
         retry=Retry(),
-        owner="" if job.spec.has_default_owner else job.spec.owner,
+        owner=owner,
         has_default_owner=False,
     )
 

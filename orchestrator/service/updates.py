@@ -85,10 +85,11 @@ def _updates_of_end(job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
 def _outcome(job: JobState, goal: GoalView) -> GoalOutcome:
     if goal.result is ResultState.READY and not _is_published(job, goal):
         goal = goal.standing_as(ResultState.STOPPED, NOT_PUBLISHED)
+    name = goal.authors[0].state.name if goal.authors else ""
     return GoalOutcome(
         id=goal.goal_id,
         task_id=goal.task_id,
-        name=goal.authors[0].state.name if goal.authors else "",
+        name=name,
         title=goal.title[:MAX_LINE_CHARS],
         state=goal.result,
         detail=goal.phrase[:MAX_LINE_CHARS],

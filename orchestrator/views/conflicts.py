@@ -78,6 +78,7 @@ def awaits_resolution(state: TaskState) -> bool:
 
 
 def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
+    proposal = state.former.proposal if state.former else -1
     return OpenConflict(
         workspace=state.task.workspace,
         job_id=job.job_id,
@@ -86,7 +87,7 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
         reason=state.reason,
         path=state.task.path,
         deadline=max(0, state.deadline),
-        proposal=state.former.proposal if state.former else -1,
+        proposal=proposal,
         goal_id=state.task.goal_id,
         owner=job.owner,
     )

@@ -323,7 +323,8 @@ def _working_standing(author: TaskView) -> _Standing:
         if any(trouble.reason == state.reason for trouble in state.troubles):
             return _Standing(GoalState.SENT_BACK, f"trying again: {short_form(state.why)}")
         return _Standing(GoalState.SENT_BACK, short_form(state.why), ": ")
-    return _Standing(GoalState.WORKING, describe_step(author.activity.step if author.activity else ""))
+    current_step = author.activity.step if author.activity else ""
+    return _Standing(GoalState.WORKING, describe_step(current_step))
 
 
 def _describe_help(helping: Sequence[TaskView]) -> str:
@@ -368,7 +369,8 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
         return _Standing(GoalState.STOPPED, "before its reviews and tests had ended", " ")
     if not (changed := {path for task in authors for path in task.state.changed}):
         answer = next((describe_answer(task.answer) for task in authors if task.answer), "")
-        return _Standing(GoalState.DONE, f"answered: {answer}" if answer else "nothing to change")
+        phrase = f"answered: {answer}" if answer else "nothing to change"
+        return _Standing(GoalState.DONE, phrase)
     return _Standing(GoalState.LANDED, _describe_landing(authors, len(changed)), ", ")
 
 

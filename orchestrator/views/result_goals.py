@@ -167,7 +167,8 @@ def _settle(
     if goal.result is ResultState.STOPPED and not is_finished:
         goal = _without_remedy(view, goal)
     if workspace is None:
-        return InboxGoal(goal, view.job, jobs, view.job.spec.workspace if view.job.spec else "")
+        job_workspace = view.job.spec.workspace if view.job.spec else ""
+        return InboxGoal(goal, view.job, jobs, job_workspace)
     followed = InboxGoal(goal, view.job, jobs, workspace.view.name)
     if goal.state.is_open:
         return followed

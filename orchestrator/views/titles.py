@@ -83,7 +83,8 @@ def describe_overlap(overlap: Overlap) -> str:
 
 
 def describe_link(link: PullRequestLink) -> str:
-    notes = "; ".join(filter(None, ("draft" if link.is_draft and not link.problem else "", link.note)))
+    draft_note = "draft" if link.is_draft and not link.problem else ""
+    notes = "; ".join(filter(None, (draft_note, link.note)))
     return f"{link.url} ({notes})" if link.url and notes else link.url or notes
 
 

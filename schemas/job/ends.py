@@ -65,7 +65,8 @@ def give_up(step: Step, status: JobStatus, reason: str) -> None:
 def on_cancel_requested(step: Step, request: CancelRequested) -> None:
     step.change(is_cancel_requested=True)
     reason = f"cancelled by {request.requested_by}"
-    give_up(step, JobStatus.CANCELLED, f"{reason}: {request.reason}" if request.reason else reason)
+    full_reason = f"{reason}: {request.reason}" if request.reason else reason
+    give_up(step, JobStatus.CANCELLED, full_reason)
 
 
 def end_by_budget(step: Step, reason: str) -> None:
@@ -185,11 +186,13 @@ def _finish(step: Step) -> None:
     if job.switches.follows_ref and (lacking := describe_lacking(step)):
         status = JobStatus.PARTIAL if status is JobStatus.SUCCEEDED else status
         reason = f"{reason}; {lacking}"
+    branch = published.branch[:MAX_END_CHARS] if published else ""
+    commit = published.job_commit[:MAX_END_CHARS] if published else ""
     finished = JobFinished(
         status=status,
         reason=reason,
-        branch=published.branch[:MAX_END_CHARS] if published else "",
-        commit=published.job_commit[:MAX_END_CHARS] if published else "",
+        branch=branch,
+        commit=commit,
     )
     step.change(status=status, ends_as=status, reason=reason)
     step.commands.append(Say(finished))

@@ -44,9 +44,10 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
     # Both are set if a conflict followed a release.
     earlier = state.acceptance
     approval = state.discussion.approval
+    first_round = earlier.round if earlier else state.task.round
     acceptance = Acceptance(
         held=HeldProposal(proposal=answer.held, snapshot=answer.change),
-        round=earlier.round if earlier else state.task.round,
+        round=first_round,
     )
     author = step.suspend(
         state,
@@ -204,12 +205,13 @@ class ReviewedProposal(Subject):
         """Have a merge worker propose the change again, with the approval in `acceptance`."""
         step, author = self.step, self._author
         may_survive = step.job.switches.remembers_votes and author.task.terms.is_gated
+        surviving_approval = acceptance.approval if may_survive else None
         released = step.move(
             author.with_free_round(),
             TaskEvent.ACCEPTED,
             suspended_by=None,
             acceptance=acceptance,
-            discussion=author.discussion.updated(approval=acceptance.approval if may_survive else None),
+            discussion=author.discussion.updated(approval=surviving_approval),
             wait=author.wait.updated(reminders=0),
         )
         assert released is not None, "the proposal is held"

@@ -109,9 +109,10 @@ def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         outcome = "unchanged"
     tally = step.tally
     is_edit = bool(fact.changed) or kind_of(state.task.work).result is Worked
+    proposals = more(tally.proposals, outcome) if is_edit else tally.proposals
     step.tally = msgspec.structs.replace(
         tally,
-        proposals=more(tally.proposals, outcome) if is_edit else tally.proposals,
+        proposals=proposals,
         stale_reads=tally.stale_reads + len(fact.answer.stale),
         rules=tuple(sorted({*tally.rules, *fact.rules})),
     )
@@ -239,7 +240,8 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     step.count(failed_checks=1)
     feedback = check_feedback(answer, is_final=not (step.can_retry(state) or can_escalate(step, state)))
     if step.can_retry(state):
-        step.send_again(state if answer.misses_quota else after_failed_check(state), feedback)
+        returned = state if answer.misses_quota else after_failed_check(state)
+        step.send_again(returned, feedback)
     elif state.suspended_by is TaskEvent.NEEDS_PERSON and step.job.ends_as is None:
         step.ask_person(state, feedback)
     else:
@@ -389,7 +391,8 @@ def _fail(step: Step, state: TaskState, reason: Reason) -> None:
     if escalate(step, state, reason):
         return
     was_abandoned = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
-    step.move(state, TaskEvent.CANCELLED if was_abandoned else TaskEvent.FAILED, reason=reason)
+    event = TaskEvent.CANCELLED if was_abandoned else TaskEvent.FAILED
+    step.move(state, event, reason=reason)
     if kind_of(state.task.work).is_essential:
         step.ends(JobStatus.FAILED, str(reason))
     advance(step, state.unit)

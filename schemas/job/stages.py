@@ -82,11 +82,12 @@ def _start_edits(
         for number, (spec, _) in enumerate(specs)
     )
     for task_id, (spec, earlier) in zip(authors, specs, strict=True):
+        feedback = (earlier.feedback,) if earlier.feedback else ()
         work = EditWork(
             also=spec.also,
             writes=spec.writes,
             prepare=step.spec.prepare,
-            feedback=(earlier.feedback,) if earlier.feedback else (),
+            feedback=feedback,
             continues=earlier.continues,
             messages=earlier.messages,
         )
@@ -119,7 +120,8 @@ def _after_generate(step: Step, unit: Unit, failures: str) -> None:
     if unit.path and any(step.tasks[task_id].changed for task_id in unit.authors):
         _review(step, msgspec.structs.replace(unit, reason=failures))
     else:
-        step.put_unit(unit, stage=Stage.FAILED if failures else Stage.DONE, reason=failures or unit.reason)
+        final_stage = Stage.FAILED if failures else Stage.DONE
+        step.put_unit(unit, stage=final_stage, reason=failures or unit.reason)
 
 
 def _review(step: Step, unit: Unit) -> None:

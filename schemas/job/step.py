@@ -196,7 +196,8 @@ class Step:
         if status is None:
             return None
         if reason is not None:
-            fields.update(reason=str(reason), coded_reason=None if isinstance(reason, str) else reason)
+            coded_reason = None if isinstance(reason, str) else reason
+            fields.update(reason=str(reason), coded_reason=coded_reason)
         if status in _WAITS_FOR_TASKS:
             deadline = NEVER
         elif status.is_open:

@@ -141,10 +141,8 @@ def deliver_messages(step: Step) -> None:
             unit = step.units[state.unit]
             # A follow-up is new work, so it has all of its rounds again.
             extra_rounds = state.extra_rounds.updated(free=state.task.round)
-            step.send_again(
-                replace(without_claims(state) if state.changed else state, extra_rounds=extra_rounds),
-                why=None,
-            )
+            next_state = without_claims(state) if state.changed else state
+            step.send_again(replace(next_state, extra_rounds=extra_rounds), why=None)
             step.put_unit(unit, stage=Stage.GENERATE, tasks=unit.authors, visits=unit.visits + 1, reason="")
 
 

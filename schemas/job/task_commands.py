@@ -110,7 +110,8 @@ def _apply_to_task(
 
 def _check_running(job: JobState, remedy: str) -> None:
     if not takes_messages(job):
-        raise BadInput("job_id", "the job has ended" if job.ended else "the job is ending", remedy)
+        cause = "the job has ended" if job.ended else "the job is ending"
+        raise BadInput("job_id", cause, remedy)
 
 
 def _find_task(step: Step, task_id: str) -> TaskState:

@@ -63,10 +63,11 @@ def on_vote_cast(step: Step, fact: VoteCast) -> TaskState | None:
     state = step.tasks.get(fact.task_id)
     if state is None or not awaits_vote(state) or not isinstance(state.task.work, ReviewWork):
         return None
+    comments = (fact.comment[:MAX_BALLOT_CHARS],) if fact.comment else ()
     vote = Reviewed(
         approved=fact.approved,
         lens=state.task.work.lens,
-        comments=(fact.comment[:MAX_BALLOT_CHARS],) if fact.comment else (),
+        comments=comments,
         held=state.task.work.held,
         person=fact.person[:MAX_VOTER_CHARS],
     )

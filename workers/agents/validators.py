@@ -76,7 +76,8 @@ def within_task(context: Context, answer: Answer) -> tuple[str, ...]:
 def not_emptied(context: Context, answer: Answer) -> tuple[str, ...]:
     """Require that no file becomes blank unless the task asks for that. Deleting a file is explicit."""
     task = context.task
-    asked = "\n".join((task.goal, *(task.feedback if context.kind is RoleKind.EDIT else ())))
+    feedback = task.feedback if context.kind is RoleKind.EDIT else ()
+    asked = "\n".join((task.goal, *feedback))
     theirs = context.merge.theirs.content if context.merge is not None else None
     if theirs is not None and _blank(theirs):
         return ()  # the other side has emptied it

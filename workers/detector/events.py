@@ -43,7 +43,8 @@ def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offse
         return
     # Of other files than the record names, the detector may have nothing in memory.
     known = required_keys(record).files
-    make = partial(_event, record, answer.change if answer else before.changes, before, known, offset)
+    change_number = answer.change if answer else before.changes
+    make = partial(_event, record, change_number, before, known, offset)
     if answer is None:
         if conflict is not None:
             detected = ConflictDetected(

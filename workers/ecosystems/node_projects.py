@@ -286,4 +286,5 @@ def _report_node(check: str, manager: str, reporter: _Reporter | None) -> Report
         return None
     separator = "--" if manager == "npm" and reporter.options else ""
     command = " ".join(filter(None, (reporter.variables, check, separator, reporter.options)))
-    return Reporting(command, REPORT_FILE, "" if reporter.recheck is None else command + reporter.recheck)
+    recheck = "" if reporter.recheck is None else command + reporter.recheck
+    return Reporting(command, REPORT_FILE, recheck)

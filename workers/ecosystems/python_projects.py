@@ -41,11 +41,13 @@ _ROOTS = (_PYPROJECT, "setup.py", "Pipfile")
 
 
 def first_choice(files: ProjectFiles) -> ProjectKind | None:
-    return _ranked(files, _detect_tox(files) if _prefers_tox(files) else _detect_python(files))
+    preferred = _detect_tox(files) if _prefers_tox(files) else _detect_python(files)
+    return _ranked(files, preferred)
 
 
 def second_choice(files: ProjectFiles) -> ProjectKind | None:
-    return _ranked(files, _detect_python(files) if _prefers_tox(files) else _detect_tox(files))
+    alternative = _detect_python(files) if _prefers_tox(files) else _detect_tox(files)
+    return _ranked(files, alternative)
 
 
 def _ranked(files: ProjectFiles, kind: ProjectKind | None) -> ProjectKind | None:
@@ -113,9 +115,8 @@ def _detect_tox(files: ProjectFiles) -> ProjectKind | None:
     check = f"{tox} --skip-pkg-install"
     takes_options = re.search(r"(?m)\bpytest\b.*\{posargs\}", str(settings["commands"]))
     has_report = takes_options and not settings.keys() & {"changedir", "change_dir"}
-    kind = ProjectKind(
-        "Python with tox", prepare, check, _report_pytest(f"{check} --") if has_report else None
-    )
+    reporting = _report_pytest(f"{check} --") if has_report else None
+    kind = ProjectKind("Python with tox", prepare, check, reporting)
     return with_rebuild(kind, files, ".tox/py/bin/python")
 
 
@@ -275,7 +276,8 @@ def _packages_of_other_tools(files: ProjectFiles, *, wants_all: bool) -> list[st
 
 def _kind(files: ProjectFiles, name: str, prepare: str, python: str) -> ProjectKind:
     check = _check(files, python)
-    kind = ProjectKind(name, prepare, check, _report_pytest(check) if _uses_pytest(files) else None)
+    reporting = _report_pytest(check) if _uses_pytest(files) else None
+    kind = ProjectKind(name, prepare, check, reporting)
     run = f"{python} -m pytest"
     alone = ProjectKind(name, "", run, _report_pytest(run))
     if parts := [replace(alone.after(f"cd {shlex.quote(path)}"), member=path) for path in _unreached(files)]:

@@ -90,10 +90,12 @@ def detect_layout(files: ProjectFiles) -> Layout:
         except BadInput as error:
             if not folder:
                 raise
-            layout.leave_out(f"{folder}/{error.field}", _ASIDE_REASON if is_aside else "it does not parse")
+            why_left_out = _ASIDE_REASON if is_aside else "it does not parse"
+            layout.leave_out(f"{folder}/{error.field}", why_left_out)
             continue
         for kind in kinds:
-            project = Project(folder, replace(kind, check=kind.check or kind.build) if folder else kind)
+            project_kind = replace(kind, check=kind.check or kind.build) if folder else kind
+            project = Project(folder, project_kind)
             if any(outer.covers(project) for outer in seen):
                 continue
             seen.append(project)
@@ -170,7 +172,8 @@ def _named_checks(prepare: str, tested: Sequence[Project]) -> JoinedCommands:
         command = project.kind.check
         reporting = project.kind.reporting
         if reporting and reporting.check_report.endswith((REPORT_FILE, _JVM_REPORTS)):
-            command = reporting.check.replace(REPORT_FILE, JVM_STYLE_REPORT_FILE if has_jvm else REPORT_FILE)
+            report_file = JVM_STYLE_REPORT_FILE if has_jvm else REPORT_FILE
+            command = reporting.check.replace(REPORT_FILE, report_file)
             report = f"**{_JVM_REPORTS}" if has_jvm else f"**/{REPORT_FILE}"
         checks[_check_name(project, checks)] = project.from_top(command)
     return JoinedCommands(prepare, checks or "", report)

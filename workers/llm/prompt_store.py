@@ -269,13 +269,14 @@ def is_prompt_key(key: bytes) -> bool:
 
 def prompt_of(request: Call, redact: Redact) -> KeptPrompt:
     schema = request.json_schema
+    json_schema = dict(schema) if schema is not None else None
     return KeptPrompt(
         system=redact(request.system),
         messages=tuple(Message(message.role, redact(message.content)) for message in request.messages),
         max_output_tokens=request.max_output_tokens,
         temperature=request.temperature,
         seed=request.seed,
-        json_schema=dict(schema) if schema is not None else None,
+        json_schema=json_schema,
     )
 
 

@@ -275,7 +275,8 @@ class CallFailed(AgentError):
         at_once: int = 0,
     ) -> None:
         self.failure, self.server, self.cause = failure, server, whole_characters(cause)
-        super().__init__(f"{server}: {self.cause}" if server else self.cause, retryable=failure not in FINAL)
+        message = f"{server}: {self.cause}" if server else self.cause
+        super().__init__(message, retryable=failure not in FINAL)
         self.status = status
         """The HTTP status; 0 where there was none."""
         self.code = code

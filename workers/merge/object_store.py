@@ -72,9 +72,8 @@ class ObjectStore:
 
     def _diff(self, base: Oid, side: Oid, with_binary: bool = True) -> pygit2.Diff:
         trees = [self._repository[oid].peel(pygit2.Tree) for oid in (base, side)]
-        diff = trees[0].diff_to_tree(
-            trees[1], flags=DiffOption.SHOW_BINARY if with_binary else DiffOption.NORMAL
-        )
+        flags = DiffOption.SHOW_BINARY if with_binary else DiffOption.NORMAL
+        diff = trees[0].diff_to_tree(trees[1], flags=flags)
         diff.find_similar()
         return diff
 

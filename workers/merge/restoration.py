@@ -268,10 +268,10 @@ class _Restorer:
             content = self._cherry_pick(history, start, edited, path)
             if content is not None:
                 edited_content = self._read(edited)
-                merged = self._keep(
-                    edited_content if only_repeats(content, edited_content, self._read(now)) else content,
-                    mode,
+                kept_content = (
+                    edited_content if only_repeats(content, edited_content, self._read(now)) else content
                 )
+                merged = self._keep(kept_content, mode)
                 keeps_kind = (mode is Mode.SYMLINK) == (edited.mode is Mode.SYMLINK)
                 return merged if keeps_kind or merged == now else None
         return None

@@ -49,7 +49,8 @@ def merge_files(
     except Exception as error:  # noqa: BLE001 - it is the reason of the refusal. Else git would keep ours alone
         against = (f"it can't be checked: {type(error).__name__}: {error}",)
     if against:
-        return MergeResult(merged if conflicts else mark_conflicts(None, ours, theirs), "; ".join(against))
+        with_markers = merged if conflicts else mark_conflicts(None, ours, theirs)
+        return MergeResult(with_markers, "; ".join(against))
     return MergeResult(merged)
 
 

@@ -123,12 +123,13 @@ class HeldProposals:
                 return replace(reworked, terms=_with_check_history(task.terms, reworked), merge=None)
             # The same lines may weaken other tests now. The gate compares with what the reviewers were shown.
             proposed = replace(reworked, keeps_own_lines=True, weakened=proposed.weakened)
+        merged_by = proposed.merge.strategy if proposed.merge else None
         return replace(
             proposed,
             terms=replace(_with_check_history(task.terms, proposed), hold=False),
             merge=None,
             extends=None,
-            approval=replace(approval, merged_by=proposed.merge.strategy if proposed.merge else None),
+            approval=replace(approval, merged_by=merged_by),
         )
 
 

@@ -108,7 +108,8 @@ def _new_suppressions(files: Sequence[EditedFile], evasions: Sequence[Evasions])
         if removed[subject, (directive, rule)]:  # it has moved with its code
             removed[subject, (directive, rule)] -= 1
         else:
-            by_place[f"{path}:{line}"].append(directive if rule == _ALL else f"{directive} {rule}")
+            description = directive if rule == _ALL else f"{directive} {rule}"
+            by_place[f"{path}:{line}"].append(description)
     return (f"{place} ({', '.join(dict.fromkeys(names))})" for place, names in by_place.items())
 
 

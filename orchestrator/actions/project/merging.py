@@ -86,7 +86,8 @@ class MergeTarget:
         except GitFailed:  # git before 2.39; libgit2 knows none of the user's merge drivers
             merged = self.repo.merge_commits(pygit2.Oid(hex=ours), pygit2.Oid(hex=theirs))
             conflicts = conflicts_of(merged)
-            return TrialMerge(commit, base, None if conflicts else merged.write_tree(self.repo), conflicts)
+            merged_tree = None if conflicts else merged.write_tree(self.repo)
+            return TrialMerge(commit, base, merged_tree, conflicts)
         status, tree, *paths = output.rstrip("\0").split("\0")
         return TrialMerge(commit, base, pygit2.Oid(hex=tree) if status == "1" else None, paths)
 

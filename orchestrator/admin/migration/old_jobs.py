@@ -132,7 +132,8 @@ class OldJob:
         planned = [task for plan in self._results("Planned") for task in plan["tasks"]]
         units = defaultdict[str, list[TaskSpec]](list)
         for task in decoding.convert(planned, list[TaskSpec]) or self.spec.tasks:
-            units[task.path if task.kind is TaskKind.EDIT else f"{task.path}#{task.role}"].append(task)
+            unit_key = task.path if task.kind is TaskKind.EDIT else f"{task.path}#{task.role}"
+            units[unit_key].append(task)
         for path in (file["path"] for result in self.imports for file in result["files"]):
             units.setdefault(path, [TaskSpec(role=role, path=path) for role in self.spec.pipeline.generate])
         return {unit: specs for unit, specs in units.items() if specs}

@@ -202,11 +202,12 @@ def _proposed(version: OldVersion, edits: Sequence[Edit], snapshot: int) -> Prop
     event, payload = version.event, version.event.payload
     reads = [*(() if edits else [event.file_path]), *(read["path"] for read in event.reads)]
     imported = f"Import from commit {payload.commit[:12]}" if payload.commit else ""
+    merge_try = MergeTry(strategy=strategy_of(version.merged_by), number=1) if version.merged_by else None
     return Proposed(
         snapshot=snapshot,
         edits=tuple(edits),
         reads=tuple(dict.fromkeys(reads)),
-        merge=MergeTry(strategy=strategy_of(version.merged_by), number=1) if version.merged_by else None,
+        merge=merge_try,
         result=_result(event),
         agent_id=event.agent_id,
         role=event.role,

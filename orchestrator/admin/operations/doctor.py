@@ -136,7 +136,8 @@ async def _roles(
     settings: Settings, environment: Mapping[str, str], connection: Connection | None, calls_models: bool
 ) -> AsyncIterator[Finding]:
     there = [name for name, key in settings.model_keys.items() if key is not None]
-    yield good("keys", f"set: {', '.join(there)}" if there else "none; rule-based agents need none")
+    keys_note = f"set: {', '.join(there)}" if there else "none; rule-based agents need none"
+    yield good("keys", keys_note)
     try:
         roles = roles_of(settings)
     except BadInput as error:

@@ -224,12 +224,14 @@ class LocalFleet:
             children = [self._children.get(name) for name in request.components]
             failure = _find_failure([child for child in children if child], time.monotonic() - began)
             if failure or await self._is_ready(children):
+                linger_seconds = 0 if failure else self._allowed_linger(request)
+                remaining_seconds = max(0, self._lingers_until - began) if was_idle else None
                 return FleetGrant(
                     frozenset(self._children),
                     failure,
                     outdated,
-                    0 if failure else self._allowed_linger(request),
-                    max(0, self._lingers_until - began) if was_idle else None,
+                    linger_seconds,
+                    remaining_seconds,
                 )
             await asyncio.sleep(_POLL_SECONDS)
         return None

@@ -126,11 +126,12 @@ def bring_up(
     if isinstance(redis.service, LocalRedis) and not chosen.embedded:
         stack.callback(redis.service.save_prompts)
     on_note(redact(redis.sentence))
+    partitions = EMBEDDED_PARTITIONS if chosen.embedded else settings.partitions
     connection = Connection(
         kafka=chosen.bootstrap,
         redis=redis.url,
         prefix=settings.prefix,
-        partitions=EMBEDDED_PARTITIONS if chosen.embedded else settings.partitions,
+        partitions=partitions,
         embedded=chosen.embedded,
     )
     chosen.wait_until_ready()

@@ -93,7 +93,8 @@ class OutageNotes:
 
     def update(self) -> None:
         full = find_full_disk(self._folders)
-        self._show(_DISK, f"Warning: {full.reason}. {full.remedy}" if full else "", "The disk has room again")
+        warning = f"Warning: {full.reason}. {full.remedy}" if full else ""
+        self._show(_DISK, warning, "The disk has room again")
         for name, cause in read_outages(self._data).items():
             self._show(name, cause and f"{name} is down: {cause}", f"{name} is running again")
 

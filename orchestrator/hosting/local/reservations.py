@@ -155,11 +155,12 @@ def reserve(
         if request is None:  # made while the fleet starts
             if fingerprint is None:
                 fingerprint = {} if set(components) <= set(READERS) else take_fingerprint(settings)
+            linger_seconds = settings.linger_seconds if lingers else 0
             request = FleetRequest(
                 tuple(components),
                 _environment(settings),
                 job_id,
-                settings.linger_seconds if lingers else 0,
+                linger_seconds,
                 os.getcwdb(),
                 fleet_identity(settings),
                 fingerprint,

@@ -167,10 +167,8 @@ class Supervisor:
                 child.last_exit = describe_exit(status, lambda: "it hung; its log has the stacks")
             else:
                 child.last_exit = describe_exit(status, lambda: _last_line(child.service.log))
-            self._set_state(
-                child,
-                State.CRASH_LOOP if child.ends_in_a_row >= self._times.loop else State.WAITING,
-            )
+            next_state = State.CRASH_LOOP if child.ends_in_a_row >= self._times.loop else State.WAITING
+            self._set_state(child, next_state)
             await self._pause(child)
             child.restarts += 1
         self._set_state(child, State.STOPPED)
@@ -180,6 +178,7 @@ class Supervisor:
         service.log.parent.mkdir(parents=True, exist_ok=True)
         [child.port] = free_ports(1)
         with service.log.open("ab") as log:
+            directory = service.directory if service.directory and service.directory.is_dir() else None
             # A session of its own: Ctrl-C is for the supervisor, which then drains in order. Its standard
             # input stays open as long as the supervisor lives, whatever ends that.
             process = await asyncio.create_subprocess_exec(
@@ -189,7 +188,7 @@ class Supervisor:
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
                 env=environment,
-                cwd=service.directory if service.directory and service.directory.is_dir() else None,
+                cwd=directory,
             )
         child.pid, child.hangs_since = process.pid, None
         if child.draining.is_set():

@@ -116,7 +116,8 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
         raise BadInput("job", "its result has changed since the page was loaded", "Read the page again")
     check = ApplyCheck(partial(check_here, visit.options.settings, CommandLog()))
     options = ApplyOptions(check, leaves_conflicts=False)
-    applied = await asyncio.to_thread(pending.take_out if form.has("take_out") else pending.apply, options)
+    action = pending.take_out if form.has("take_out") else pending.apply
+    applied = await asyncio.to_thread(action, options)
     message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes))
     return ActionResult(message, job_url(job.job_id), is_warning=applied.outcome is ApplyOutcome.CONFLICTS)
 
@@ -222,9 +223,8 @@ async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
         raise BadInput("conflict", reason, "Nothing was resolved. Copy your edits, and reload the page")
     side = form.choice("take", ("ours", "theirs", "edited"))
     edited = partial(edited_content, opened, form, fleet.redact)
-    resolved = await resolve(
-        fleet, opened, edited if side == "edited" else Side(side), force=form.has("force")
-    )
+    resolution = edited if side == "edited" else Side(side)
+    resolved = await resolve(fleet, opened, resolution, force=form.has("force"))
     conflict, answer = opened.conflict, resolved.answer
     if conflict.job_id and resolved.is_accepted:
         message = f"Resolved: {answer.reason}." if answer.reason else "Resolved."

@@ -146,7 +146,8 @@ def _listen_on_first(host: str, ports: Sequence[int]) -> socket.socket:
 
 def _listen(host: str, port: int) -> socket.socket:
     try:
-        return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        return socket.create_server((host, port), family=family)
     except (OSError, UnicodeError, TypeError) as error:
         reason = f"can't listen on {host!r}, port {port}: {getattr(error, 'strerror', None) or error}"
         raise BadInput("board", reason, "Give another --host or --port (0: a free one)") from error

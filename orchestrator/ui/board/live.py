@@ -76,9 +76,8 @@ class LivePage:
                 await self._write(b"retry: 1000\n\n")
                 while not stop.is_set() and self._request.transport is not None:
                     offsets, problem = await self._read_offsets()
-                    await self._send(
-                        "problem", displayed(describe(problem), self._renderer.redact) if problem else ""
-                    )
+                    message = displayed(describe(problem), self._renderer.redact) if problem else ""
+                    await self._send("problem", message)
                     # In a task of its own, since a view that waits for Kafka must not delay this report.
                     if updating is not None and updating.done():
                         updating = updating.result()

@@ -54,7 +54,8 @@ async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tu
         return latest, path
     if len(known) != 1:
         reason = f"there are several: {names}" if known else "no job has been submitted yet"
-        raise BadInput("--workspace", reason, "Name one with --workspace" if known else "See `convoy run`")
+        remedy = "Name one with --workspace" if known else "See `convoy run`"
+        raise BadInput("--workspace", reason, remedy)
     return known[0], path
 
 
@@ -96,7 +97,8 @@ async def change_at(workspaces: Workspaces, workspace: str, at: str | None) -> i
     try:
         moment = datetime.fromisoformat(at.removesuffix(" UTC"))
         # As `convoy log` and `convoy why` print it: in UTC, and a second includes the changes made in it.
-        until = int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000)
+        aware_moment = moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+        until = int(aware_moment.timestamp() * 1000)
         until += 0 if moment.microsecond else 999
     except (ValueError, OverflowError, OSError):
         remedy = "Give the number of a change, or a time such as 2026-03-01T14:30"

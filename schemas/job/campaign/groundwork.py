@@ -36,10 +36,12 @@ def guided_work(step: Step) -> EditWork:
     """Return the work of any other task, with the example, and with what the groundwork's agent has said."""
     state, example = step.tasks.get(step.job.campaign.groundwork), example_of(step.job, step)
     text = state.result.summary if state is not None and isinstance(state.result, Worked) else ""
+    answers = (TaskAnswer(task="groundwork", text=text[:MAX_REASON_CHARS]),) if text else ()
+    usable_example = example if example is not None and example.until else None
     return EditWork(
         prepare=step.spec.prepare,
-        answers=(TaskAnswer(task="groundwork", text=text[:MAX_REASON_CHARS]),) if text else (),
-        example=example if example is not None and example.until else None,
+        answers=answers,
+        example=usable_example,
     )
 
 

@@ -51,10 +51,11 @@ class ClaudeSettings(msgspec.Struct, rename="camel", omit_defaults=True):
         if not self.api_key_helper:
             return None
         ms = variables.get("CLAUDE_CODE_API_KEY_HELPER_TTL_MS", "")
+        seconds = int(ms) / 1000 if ms.isdecimal() else CACHE_SECONDS
         return TokenSource(
             setting="apiKeyHelper",
             command=self.api_key_helper,
-            seconds=int(ms) / 1000 if ms.isdecimal() else CACHE_SECONDS,
+            seconds=seconds,
             environment=self.variables,
         )
 

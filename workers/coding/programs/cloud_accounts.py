@@ -142,7 +142,8 @@ def _with_credentials(
             return replace(account, key=key)
     if is_on(variables.get(f"CLAUDE_CODE_SKIP_{platform.upper()}_AUTH", "")):  # a gateway has its own
         token = variables.get("ANTHROPIC_AUTH_TOKEN", "")
-        return replace(account, token=token, source=None if token else settings.key_helper(variables))
+        token_source = None if token else settings.key_helper(variables)
+        return replace(account, token=token, source=token_source)
     library, command, login = "azure", "", ""
     if platform.is_aws:
         library, command, login = "aws", settings.aws_credential_export, settings.aws_auth_refresh

@@ -83,15 +83,17 @@ def codex_account(directory: Path, default: Account, environment: Mapping[str, s
     is_azure = "azure" in f"{named} {provider.name} {provider.base_url}".lower()
     if is_azure and provider.env_key and not key:
         raise UnsupportedSetting(f"model_provider {named!r} without its key", f"Set {provider.env_key}")
+    token_source = _token_source(provider.auth, named, directory) if provider.auth else None
+    model = settings.model if is_azure else ""
     return Account(
         _CONFIG,
         url=provider.base_url,
         key=key,
         headers="\n".join(f"{name}: {value}" for name, value in headers.items() if value),
         query=provider.query_params,
-        source=_token_source(provider.auth, named, directory) if provider.auth else None,
+        source=token_source,
         tls=default.tls,
-        model=settings.model if is_azure else "",
+        model=model,
     )
 
 

@@ -165,9 +165,10 @@ def _services_note(task: Task) -> str:
     if not task.services:
         return ""
     names = ", ".join(variables_of(task.services))
+    variables_note = f"Your environment has: {names}." if names else ""
     return (
         f"These services already run on localhost, for you alone: {', '.join(task.services)}. "
-        f"The check gets fresh ones. {f'Your environment has: {names}.' if names else ''}"
+        f"The check gets fresh ones. {variables_note}"
     ).strip()
 
 

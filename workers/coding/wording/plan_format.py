@@ -57,10 +57,13 @@ class _Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def plan_message(task: Task, roles: Sequence[str], briefing: Briefing, path: str) -> str:
     choice = f"\n- `role` is optional, and chooses the task's agent: {', '.join(roles)}." if roles[1:] else ""
     protected = task.terms.protect
+    protection_note = (
+        f"No task may create, change or delete files that match {listed(protected)}." if protected else ""
+    )
     return paragraphs(
         _REQUEST,
         f"The goal:\n{task.goal}",
-        f"No task may create, change or delete files that match {listed(protected)}." if protected else "",
+        protection_note,
         project_notes(task, briefing),
         _FORMAT.format(path=path, roles=choice, limit=MAX_PLANNED_TASKS),
     )

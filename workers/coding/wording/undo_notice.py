@@ -51,7 +51,8 @@ def undone_changes(
             room -= len(diff)
             notes = "; ".join(filter(None, (*_moves(before, after), "" if question == MARKED else question)))
             heading = f"  {path}: {notes}" if notes else f"  {path}"
-            diffs.setdefault(after.change, []).append(f"{heading}\n{diff}" if diff else heading)
+            section = f"{heading}\n{diff}" if diff else heading
+            diffs.setdefault(after.change, []).append(section)
     return {number: OtherChange(titles[number], diffs=texts) for number, texts in diffs.items()}
 
 

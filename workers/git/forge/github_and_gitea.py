@@ -123,10 +123,11 @@ class PullJson(PostJson, kw_only=True):
 
     def convert(self) -> PullRequest:
         ended = PullRequestState.MERGED if self.merged_at else PullRequestState.CLOSED
+        state = PullRequestState.OPEN if self.state == "open" else ended
         return PullRequest(
             number=self.number,
             url=self.html_url,
-            state=PullRequestState.OPEN if self.state == "open" else ended,
+            state=state,
             title=self.title,
             body=self.body or "",
             is_draft=self.draft,

@@ -268,13 +268,15 @@ class GitLabForge(Forge):
                 self._positions[discussion.id] = position
             for note in notes:
                 login = note.author.username if note.author else ""
+                kind = CommentKind.LINE if position else CommentKind.CONVERSATION
+                location = position.convert() if position else None
                 comment = ForgeComment(
-                    CommentKind.LINE if position else CommentKind.CONVERSATION,
+                    kind,
                     note.id,
                     login,
                     note.body or "",
                     f"{pull.url}#note_{note.id}",
-                    location=position.convert() if position else None,
+                    location=location,
                     thread=discussion.id,
                     is_settled=bool(note.resolved),
                     is_bot=login in bots or has_bot_name(login),

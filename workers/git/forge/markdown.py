@@ -20,9 +20,8 @@ def inline(text: str, limit: int) -> str:
 def block(text: str, limit: int) -> str:
     """Return a text as a code block that it can't end, without mentions, references, markers or secrets."""
     text = _CONTROL.sub("", PATTERN_REDACTOR(text)).strip("\n")
-    text = defuse(text[:limit] + "…" if len(text) > limit else text).replace(
-        "<!--", "<!\N{ZERO WIDTH SPACE}--"
-    )
+    shortened = text[:limit] + "…" if len(text) > limit else text
+    text = defuse(shortened).replace("<!--", "<!\N{ZERO WIDTH SPACE}--")
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
     return f"{fence}text\n{text}\n{fence}"
 

@@ -184,10 +184,11 @@ def _compare(tree: SnapshotTree, prepared: Prepared | None, build: Build) -> Sou
         paths.update(changed_files(store.repo, build.commit, store.first))
     if moved := tuple(f"{path}/" for path in paths if path in tree.submodules):
         paths.update(path for path in files if path.startswith(moved))
+    prepared_inputs = prepared.manifest.inputs if prepared else ""
     return SourceChanges(
         paths=frozenset(paths),
         has_symlink=any(path in files and files[path].mode is Mode.SYMLINK for path in paths),
-        is_prepared_alike=build.prepared == (prepared.manifest.inputs if prepared else ""),
+        is_prepared_alike=build.prepared == prepared_inputs,
         has_generated_files=build.has_generated_files or _has_generated_files(prepared),
     )
 

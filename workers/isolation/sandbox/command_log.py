@@ -58,7 +58,8 @@ class CommandLog:
             await self._on_prepare(reason)
 
     def note(self, line: str) -> None:
-        self.write((b"" if self._is_at_line_start else b"\n") + f"{line}\n".encode(errors="replace"))
+        separator = b"" if self._is_at_line_start else b"\n"
+        self.write(separator + f"{line}\n".encode(errors="replace"))
 
     def write(self, chunk: bytes) -> None:
         if not chunk:

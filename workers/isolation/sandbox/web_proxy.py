@@ -123,9 +123,8 @@ class WebProxy:
         headers += [(b"Host", origin.authority.encode()), (b"Connection", b"close")]
         proxy = self._web.proxy_for(origin) if origin.scheme == "http" else ""
         # Most proxies allow CONNECT for port 443 only.
-        head = _encode(
-            request.method, f"{origin}{target}" if proxy else target, headers + _proxy_login(proxy)
-        )
+        request_target = f"{origin}{target}" if proxy else target
+        head = _encode(request.method, request_target, headers + _proxy_login(proxy))
         server = await self._connect(origin) if proxy else await self._tunnel(origin)
         with contextlib.closing(server[1]):
             if origin.scheme == "https":

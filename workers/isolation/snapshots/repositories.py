@@ -154,7 +154,8 @@ class WorkspaceRepositories:
                 except BadInput as error:
                     result.missing[path] = f"the submodule is empty: {error.reason}. {error.remedy}"
                     continue
-                result.found[path] = self._submodules[path, entry.blob] = submodule
+                result.found[path] = submodule
+                self._submodules[path, entry.blob] = submodule
                 room -= submodule.size
                 waiting.append((f"{path}/", submodule.history.store.files, submodule))
         return result

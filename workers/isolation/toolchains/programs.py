@@ -83,7 +83,8 @@ def installation_of(program: Path) -> tuple[Path, ...]:
 def paths_for(folder: Path) -> set[Path]:
     """Return the files and directories that the programs in a directory of the PATH need."""
     is_system = is_below(folder, SYSTEM)
-    programs = list(filter(_is_program, _links_in(folder) if is_system else matching(folder, ["*"])))
+    candidates = _links_in(folder) if is_system else matching(folder, ["*"])
+    programs = list(filter(_is_program, candidates))
     if not is_system and len(programs) > MAX_SINGLE_PROGRAMS and not installation_of(programs[0]):
         return set()
     interpreters = {Path(name) for name in map(interpreter_of, programs) if os.path.isabs(name)}

@@ -142,18 +142,20 @@ def status_failure(
     if status == 404:
         cause = f"{cause.rstrip('.')}. Check the role's model and base_url"
     pause = retry_after(headers, time.time())
+    pause_seconds = _pause_in(details) if pause is None else pause
     failed = CallFailed(
         failure,
         cause,
         server=provider,
         status=status,
         code=code,
-        retry_after=_pause_in(details) if pause is None else pause,
+        retry_after=pause_seconds,
         body=body,
         at_once=at_once or 0,
     )
     failed.retryable &= headers.get("x-should-retry") != "false"
-    return _with_usage_limit(failed, headers, message.replace(key, "[key]") if key else message)
+    redacted = message.replace(key, "[key]") if key else message
+    return _with_usage_limit(failed, headers, redacted)
 
 
 def _with_usage_limit(failed: CallFailed, headers: Mapping[str, str], message: str) -> CallFailed:
@@ -213,7 +215,8 @@ def body_failure(provider: str, body: object, key: str) -> CallFailed:
     code, message = _code_and_message(body)
     failure = _BY_CODE.get(code, Failure.INTERRUPTED)
     if code.isdecimal() and 400 <= int(code) < 600:  # some servers put their status there
-        failure = _BY_STATUS.get(int(code), Failure.SERVER if int(code) >= 500 else Failure.REJECTED)
+        fallback = Failure.SERVER if int(code) >= 500 else Failure.REJECTED
+        failure = _BY_STATUS.get(int(code), fallback)
     if _is_quota(body):
         failure = Failure.QUOTA
     elif exceeds_whole_rate(body):

@@ -104,9 +104,10 @@ class ServerAuth(httpx2.Auth):
         headers |= access.headers
         if cloud is not None and cloud.platform is Platform.BEDROCK:
             headers["accept-encoding"] = "identity"  # the event stream is read before httpx would unpack it
+        full_url = url.copy_merge_params(access.query) if access.query else url
         sent = httpx2.Request(
             request.method,
-            url.copy_merge_params(access.query) if access.query else url,
+            full_url,
             headers=headers,
             content=body or None,
             extensions={**request.extensions, "server": url.netloc},

@@ -363,8 +363,10 @@ def _conversation_key(model: str, parts: Sequence[RequestPart]) -> str:
 
 
 def _most_surcharges(asked: ProxyRequest, tokens_in: int) -> Surcharges:
+    written_1h = tokens_in if _CACHED_FOR_AN_HOUR.search(asked.body) else 0
+    searches = MAX_SEARCHES if tokens_in and web_tools(asked.document) else 0
     return Surcharges(
-        written_1h=tokens_in if _CACHED_FOR_AN_HOUR.search(asked.body) else 0,
-        searches=MAX_SEARCHES if tokens_in and web_tools(asked.document) else 0,
+        written_1h=written_1h,
+        searches=searches,
         percent=percent_of(asked.document),
     )

@@ -51,7 +51,8 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
     if isinstance(error, CallFailed) and error.status and error.body is not None:
         # Agents know the errors of their API: after some they shorten the conversation.
         body = redact(json.dumps(error.body)).encode()
-        return ErrorAnswer(error.status, body, {**_JSON, **_wait(pause)} if error.retryable else _NO_RETRY)
+        answer_headers = {**_JSON, **_wait(pause)} if error.retryable else _NO_RETRY
+        return ErrorAnswer(error.status, body, answer_headers)
     if isinstance(error, CallFailed) and error.failure is Failure.REJECTED:
         return invalid(api, redact(error.reason))
     status, kind = 503, "api_error" if api == "anthropic" else "server_error"

@@ -197,4 +197,5 @@ def _rank(item: Item) -> int:
         (b"*", b"..")
     ):
         return 2 if item.text.startswith(b"**") else 1
-    return _RANKS.get(item.type, -1 if item.kind in (ItemKind.IMPORT, ItemKind.POSITIONAL) else 0)
+    default_rank = -1 if item.kind in (ItemKind.IMPORT, ItemKind.POSITIONAL) else 0
+    return _RANKS.get(item.type, default_rank)

@@ -156,7 +156,8 @@ def _changed_kinds(syntax: Syntax, old: Item, new: Item) -> frozenset[ItemKind]:
         return frozenset({old.kind})
     if (old.comments + old.tail).split() == (new.comments + new.tail).split():
         return frozenset()
-    return frozenset({old.kind if ATTRIBUTE.search(old.comments + new.comments) else ItemKind.PROSE})
+    kind = old.kind if ATTRIBUTE.search(old.comments + new.comments) else ItemKind.PROSE
+    return frozenset({kind})
 
 
 def _edits(syntax: Syntax, base: ItemList, side: Matching) -> Iterator[_Edit]:

@@ -42,7 +42,8 @@ def is_independent(syntax: Syntax, item: Item) -> bool:
     match item.kind:
         case ItemKind.IMPORT:
             is_go = item.type == "import_declaration" and item.text.endswith(b'"')
-            return not _UNNAMED_IMPORT.search(item.text.removeprefix(b"import ") if is_go else item.text)
+            import_text = item.text.removeprefix(b"import ") if is_go else item.text
+            return not _UNNAMED_IMPORT.search(import_text)
         case ItemKind.DEFINITION:
             return _is_plain_definition(item, node)
         case ItemKind.FIELD:

@@ -225,7 +225,8 @@ def changed_fields(states: Mapping[str, tuple[ProjectedWorkspace | None, Project
     fields: list[str] = []
     for name, (before, after) in states.items():
         fields += (file_field(name, file.path) for change in after.landed for file in change.files)
-        rounds = after.workspace.rounds.changed_since(before.workspace.rounds if before else None)
+        earlier_rounds = before.workspace.rounds if before else None
+        rounds = after.workspace.rounds.changed_since(earlier_rounds)
         fields += (round_field(name, task_id) for task_id in rounds)
     return fields
 

@@ -91,13 +91,14 @@ class ContextReader:
         changes = await self.files.workspaces.changes(task.workspace, proposed.snapshot)
         landed_at = task.former.proposal if task.former.has_landed else -1
         usage = proposed.usage
+        tokens = usage.tokens_in + usage.tokens_out if usage is not None else 0
         return EarlierWork(
             shown=shown,
             made=_edited_files(proposed, shown),
             has_landed=task.former.has_landed,
             moved=moved_since(task, [change for change in changes if change.offset > landed_at]),
             summary=proposed.summary,
-            tokens=usage.tokens_in + usage.tokens_out if usage is not None else 0,
+            tokens=tokens,
         )
 
 

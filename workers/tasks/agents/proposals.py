@@ -59,12 +59,13 @@ def proposal_of(
 
 def edit_of(task: Task, change: FileChange, found_at: int) -> Edit:
     before, after = change.before, change.after
+    new_content = None if before and after and before.blob == after.blob else change.content
     return Edit(
         path=change.path,
         base=before,
         result=after,
         found_at=found_at,
-        content=None if before and after and before.blob == after.blob else change.content,
+        content=new_content,
         strategies=strategies_for(task.overrides, change.path),
     )
 

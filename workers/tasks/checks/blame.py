@@ -53,8 +53,10 @@ async def investigate(
     history: list[Observation] = []
     while (blame := assign_blame(history)) in (Blame.RUN_WITH, Blame.RUN_WITHOUT):
         if blame is Blame.RUN_WITH:
-            history.append(Observation.FAILS_WITH if await fails_with() else Observation.PASSES_WITH)
+            with_change = Observation.FAILS_WITH if await fails_with() else Observation.PASSES_WITH
+            history.append(with_change)
         else:
             passes = await passes_without()
-            history.append(Observation.PASSES_WITHOUT if passes else Observation.FAILS_WITHOUT)
+            without_change = Observation.PASSES_WITHOUT if passes else Observation.FAILS_WITHOUT
+            history.append(without_change)
     return blame

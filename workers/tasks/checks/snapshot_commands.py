@@ -235,12 +235,14 @@ class SnapshotCommands:
         clone = _clone_of(prepared) if is_fresh else None
         files = await self._with_toolchain_builds(command, tree, prepared, warm)
         async with self.open(tree, seconds, files, clone=clone) as project:
+            command_line = _with_arguments(command, arguments) if arguments else command
+            report_path = posixpath.normpath(posixpath.join(setup.directory, report)) if report else ""
             outcome = await run_tests(
                 project,
-                _with_arguments(command, arguments) if arguments else command,
+                command_line,
                 directory=setup.directory,
                 stdio=stdio,
-                junit=posixpath.normpath(posixpath.join(setup.directory, report)) if report else "",
+                junit=report_path,
                 needs_junit=needs_junit,
                 needs_tests=tests,
             )

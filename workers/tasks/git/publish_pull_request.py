@@ -185,7 +185,6 @@ class _Update:
             try:
                 await forge.set_draft(pull, is_draft=report.is_draft)
             except BadInput as error:  # not every repository can have drafts
-                notes.append(
-                    f"it was not marked as {'a draft' if report.is_draft else 'ready'}: {error.reason}"
-                )
+                wanted_state = "a draft" if report.is_draft else "ready"
+                notes.append(f"it was not marked as {wanted_state}: {error.reason}")
         self.link = replace(self.link, is_draft=report.is_draft, note="; ".join(notes))

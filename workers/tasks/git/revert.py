@@ -170,12 +170,13 @@ def own_steps(versions: Sequence[SeenFile], own: set[int], undone: Collection[in
 
 def _edit(file: SeenFile, without: Version) -> Edit:
     is_same_content = file.entry and without.entry and file.entry.blob == without.entry.blob
+    new_content = None if is_same_content else without.content
     return Edit(
         path=file.path,
         base=file.entry,
         result=without.entry,
         found_at=file.offset,
-        content=None if is_same_content else without.content,
+        content=new_content,
     )
 
 

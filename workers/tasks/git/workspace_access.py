@@ -90,7 +90,8 @@ class WorkspaceAccess:
     async def unpublished(self, view: WorkspaceView, source: Source) -> Lineage:
         """Return the lineage without the changes whose published commits the repository still has."""
         known = view.published
-        return await self.lineage(view, source, known.change if known and known.commit in source.repo else 0)
+        known_change = known.change if known and known.commit in source.repo else 0
+        return await self.lineage(view, source, known_change)
 
     async def attributes(self, source: Source, workspace: str, paths: Iterable[str]) -> Attributes:
         seen = (await self.workspaces.snapshot(workspace, names_above(filter(is_utf8, paths)))).files

@@ -183,14 +183,16 @@ def merged_edits(
         if result == file.entry:
             continue
         same = file.entry is not None and result is not None and file.entry.blob == result.blob
+        new_content = None if same or result is None else contents.get(result.blob)
+        strategies = edits_by_path[path].strategies if path in edits_by_path else ()
         edits.append(
             Edit(
                 path=path,
                 base=file.entry,
                 result=result,
                 found_at=file.offset,
-                content=None if same or result is None else contents.get(result.blob),
-                strategies=edits_by_path[path].strategies if path in edits_by_path else (),
+                content=new_content,
+                strategies=strategies,
             )
         )
     return tuple(edits)

@@ -102,7 +102,8 @@ def edited_content(opened: LoadedConflict, form: Form, redact: Redact, clash: Cl
         "" if form.has(name) else "the form has no content for it"
     ):
         raise BadInput(clash.path, problem, "Take one side, or use `convoy conflicts resolve`")
-    return form.text(name).replace("\n", "\r\n" if b"\r\n" in _both_sides(clash) else "\n").encode()
+    line_ending = "\r\n" if b"\r\n" in _both_sides(clash) else "\n"
+    return form.text(name).replace("\n", line_ending).encode()
 
 
 def _shown(visit: Visit, opened: LoadedConflict, clash: Clash) -> ShownClash:

@@ -39,9 +39,8 @@ async def show(visit: Visit) -> PageView:
     lines = await visit.from_log(
         ("file", workspace, path), last, partial(_read_lines, visit, workspace, versions)
     )
-    paged = Paged.of(
-        len(lines), LINES_PER_PAGE, visit.number("page", 1 + (chosen - 1) // LINES_PER_PAGE if chosen else 1)
-    )
+    default_page = 1 + (chosen - 1) // LINES_PER_PAGE if chosen else 1
+    paged = Paged.of(len(lines), LINES_PER_PAGE, visit.number("page", default_page))
     shown = lines[paged.first : paged.end]
     numbers = {change for _, change, _ in shown if change}
     changes = await workspaces.changes(workspace, min(numbers) - 1, max(numbers)) if numbers else ()

@@ -42,14 +42,16 @@ async def show(visit: Visit) -> PageView:
     if all(other.job_id != job.job_id for other in jobs):
         jobs = await visit.family(job)
     continued = continuations(jobs) if job.ended else {}
-    goals = goals_now(view, by_job(await read_results(visit, jobs)).get(job.job_id) if job.ended else None)
+    job_results = by_job(await read_results(visit, jobs)).get(job.job_id) if job.ended else None
+    goals = goals_now(view, job_results)
     folded = lanes_of(view, LANES_PER_PAGE, goals)
     listed = list(filter(FILTERS[chosen], folded))
     paged = Paged.of(len(listed), LANES_PER_PAGE, visit.number("page", 1))
     change_page = Paged.of(len(changes), CHANGES_PER_PAGE, visit.number("changes", 1))
     green, landed_at = _last_green(job, gate), _landing_times(view, changes)
     lanes = await read_lanes(visit, view, listed[paged.first : paged.end])
-    axis = TimeAxis(job.submitted_at, job.updated_at if job.ended else max(job.updated_at, fleet.now()))
+    axis_end = job.updated_at if job.ended else max(job.updated_at, fleet.now())
+    axis = TimeAxis(job.submitted_at, axis_end)
     needs, campaign = await read_attention(fleet, job, continued), view.campaign
     result = await read_result(visit, job) if job.ended or needs.has_pilot else None
     values = {
@@ -87,7 +89,8 @@ async def show(visit: Visit) -> PageView:
         "max_shared": MAX_SHARED_FILES,
     }
     is_quiet = job.ended and view.has_whole_history and not (result and result.is_reading)
-    return PageView("job.html", job_title(job), values, QUIET_SECONDS if is_quiet else LIVE_SECONDS)
+    refresh_seconds = QUIET_SECONDS if is_quiet else LIVE_SECONDS
+    return PageView("job.html", job_title(job), values, refresh_seconds)
 
 
 async def _read_changes(visit: Visit, job: JobState) -> Sequence[Change]:

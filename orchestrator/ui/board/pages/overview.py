@@ -60,7 +60,8 @@ async def show(visit: Visit) -> PageView:
         "has_older": not shows_all and len(jobs) >= RECENT_JOBS,
     }
     seconds = QUIET_SECONDS if all(job.ended for job in jobs) else CLOCK_SECONDS
-    return PageView("overview.html", f"({count}) Needs you" if count else "Jobs", values, seconds)
+    title = f"({count}) Needs you" if count else "Jobs"
+    return PageView("overview.html", title, values, seconds)
 
 
 async def _page_of_all(visit: Visit) -> tuple[Paged, Sequence[JobState]]:

@@ -98,7 +98,8 @@ async def show(visit: Visit) -> PageView:
         "continued_by": continued.get(task.task_id) or continued.get(job.job_id),
     }
     is_quiet = not state.status.is_open and view.has_whole_history and not unread
-    return PageView("task.html", task_title(state), values, QUIET_SECONDS if is_quiet else LIVE_SECONDS)
+    refresh_seconds = QUIET_SECONDS if is_quiet else LIVE_SECONDS
+    return PageView("task.html", task_title(state), values, refresh_seconds)
 
 
 def conversation_of(

@@ -109,7 +109,8 @@ def init(
         chosen = chosen.overridden(prepare=prepare, check=check, check_report=check_report)
         kept = replaced.prepare_inputs if replaced.prepare == chosen.prepare else ()
         inputs = kept or _choose_inputs(chosen.prepare, start.directory)
-        return chosen.overridden(prepare_inputs=inputs, recheck=recheck if chosen.check_report else None)
+        usable_recheck = recheck if chosen.check_report else None
+        return chosen.overridden(prepare_inputs=inputs, recheck=usable_recheck)
 
     chosen = defaults_for(join_commands(projects))
     if not chosen.check:

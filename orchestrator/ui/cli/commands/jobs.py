@@ -180,6 +180,7 @@ def _show_stopped(stopped: "Stopped", output: Output) -> None:
         values = {"job_id": task.job_id, "task_id": task.task_id, "status": stopped.state.status}
         print_json({**values, "is_stopped": stopped.is_stopped})
     else:
-        (stdout() if stopped.is_stopped else stderr()).print(stopped.summary, soft_wrap=True)
+        console = stdout() if stopped.is_stopped else stderr()
+        console.print(stopped.summary, soft_wrap=True)
     if not stopped.is_stopped:
         raise typer.Exit(1)

@@ -99,9 +99,8 @@ def fix(
     ```
     """
     if not all(map(math.isfinite, (budget or 0, interval))):
-        raise BadInput(
-            "--budget" if math.isfinite(interval) else "--interval", "it is not a number", "Give one"
-        )
+        bad_flag = "--budget" if math.isfinite(interval) else "--interval"
+        raise BadInput(bad_flag, "it is not a number", "Give one")
     with stored_fleet(writes=True):
         work = with_fleet(lambda fleet: _find(fleet, pull_request))
         usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)

@@ -81,9 +81,8 @@ async def _run(commands: SnapshotCommands, tree: SnapshotTree, line: str) -> int
     await commands.prepare(tree)  # before the terminal is in raw mode, in which Ctrl-C would not stop it
     has_terminal = is_interactive()
     with relayed_terminal() if has_terminal else nullcontext(STANDARD) as stdio:
-        outcome = await replace(commands, log=CommandLog()).run(
-            on_terminal(line) if has_terminal else line, tree, SECONDS, stdio=stdio
-        )
+        command_line = on_terminal(line) if has_terminal else line
+        outcome = await replace(commands, log=CommandLog()).run(command_line, tree, SECONDS, stdio=stdio)
     if outcome.failed_prerequisite is Prerequisite.SERVICE:
         raise Unavailable("Sandbox", outcome.output, "Correct the service in convoy.toml")
     if outcome.failed_prerequisite is not None:

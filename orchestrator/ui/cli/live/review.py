@@ -115,7 +115,8 @@ class Review(FullScreenView):
 
     def open_worktree(self) -> None:
         """Open the result, or the draft of a goal that has not got into it."""
-        self._decide("open", self._goal if self.can_continue else self.inbox.result_job.job_id[:SHORT_ID])
+        target = self._goal if self.can_continue else self.inbox.result_job.job_id[:SHORT_ID]
+        self._decide("open", target)
 
     def ask_to_drop(self) -> None:
         goal = self.chosen

@@ -111,6 +111,7 @@ def _fit(rows: Sequence[_Row], room: int, width: int, command: str) -> list[Text
             fitted[-1].append("…")
     if is_cut:
         hidden = ", ".join(dict.fromkeys(name for name, _ in rows[room:]))
-        fitted.append(named_row("more", f"{command}  ({hidden})" if hidden else command))
+        hint = f"{command}  ({hidden})" if hidden else command
+        fitted.append(named_row("more", hint))
         fitted[-1].truncate(width, overflow="ellipsis")
     return fitted

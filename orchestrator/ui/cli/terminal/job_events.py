@@ -243,7 +243,8 @@ def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
 
 
 def _gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
-    yield from gate_changes(view.job, before.observed.gate if before else None, view.observed.gate)
+    earlier_gate = before.observed.gate if before else None
+    yield from gate_changes(view.job, earlier_gate, view.observed.gate)
     old, new = before.job.published if before else None, view.job.published
     held = old.commits if old else view.job.since  # what earlier jobs have published is not reported again
     if new is not None and not view.job.ended and new.commits > held:

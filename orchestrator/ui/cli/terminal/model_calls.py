@@ -30,8 +30,10 @@ def _call_line(turn: ModelCall) -> str:
     ]
     if usage is not None:
         guessed = ", a guess" if call.usage_estimated else ""
-        parts.append(f"{'nothing paid, ' if call.recorded else ''}{cost_of(usage)}{guessed}")
-    parts.append(f"sha256 {call.prompt[:HASH_CHARS]}" + ("" if turn.prompt else " (not kept any more)"))
+        payment_note = "nothing paid, " if call.recorded else ""
+        parts.append(f"{payment_note}{cost_of(usage)}{guessed}")
+    expiry_note = "" if turn.prompt else " (not kept any more)"
+    parts.append(f"sha256 {call.prompt[:HASH_CHARS]}" + expiry_note)
     return "  " + "  ".join(parts)
 
 
@@ -41,7 +43,8 @@ def _text_lines(turn: ModelCall) -> Iterator[str]:
         for message in turn.prompt.messages:
             yield from _message_lines(message.role, message.content)
     if turn.call.usage is not None:
-        yield from _message_lines("reply", "(not kept any more)" if turn.reply is None else turn.reply)
+        reply_text = "(not kept any more)" if turn.reply is None else turn.reply
+        yield from _message_lines("reply", reply_text)
     yield ""
 
 

@@ -67,10 +67,11 @@ def request_of_decision(decision: OpenDecision) -> Request:
     earlier = [f"earlier, {decision.rejection}"] if decision.rejection else []
     reply = [f"the author replied: {decision.reply}"] if decision.reply else []
     show = f"convoy task show {task}"
+    headline = (
+        f"A new version of “{subject}” waits for you" if earlier else f"The reviewers disagree on “{subject}”"
+    )
     return Request(
-        f"A new version of “{subject}” waits for you"
-        if earlier
-        else f"The reviewers disagree on “{subject}”",
+        headline,
         (*earlier, *reply, *map(str, decision.ballots)),
         (f"{show} --diff", f'convoy approve {task}, or convoy reject {task} "WHY"'),
     )

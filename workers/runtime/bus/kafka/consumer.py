@@ -72,7 +72,8 @@ def generation(metadata: bytes) -> int:
 def _log_commit(error: KafkaError | None, _: object) -> None:
     """Log a refused commit quietly. Without this callback, librdkafka warns of one at each rebalance."""
     if error is not None:
-        logger.log(logging.WARNING if error.code() in DENIED else logging.DEBUG, "commit: %s", error.str())
+        level = logging.WARNING if error.code() in DENIED else logging.DEBUG
+        logger.log(level, "commit: %s", error.str())
 
 
 class _Poll:

@@ -151,11 +151,12 @@ class KafkaProducer(Producer):
     async def _produce(self, client: Client, output: Outgoing, pending: _PendingWrite) -> None:
         while True:
             try:
+                partition = _ANY_PARTITION if output.partition is None else output.partition
                 client.produce(
                     output.topic,
                     output.value,
                     key_bytes(output.key),
-                    _ANY_PARTITION if output.partition is None else output.partition,
+                    partition,
                     headers=list(output.headers.items()),
                     on_delivery=pending.report,
                 )

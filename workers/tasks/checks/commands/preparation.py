@@ -182,9 +182,8 @@ class Preparations:
         async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
             cached = None if fresh else await asyncio.to_thread(self._find, run)
             if cached is None:
-                await log.announce_prepare(
-                    _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
-                )
+                explanation = _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
+                await log.announce_prepare(explanation)
                 prepared = await self._make_with_retries(run)
                 await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, prepared.manifest))
                 return prepared

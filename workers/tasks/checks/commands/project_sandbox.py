@@ -85,7 +85,8 @@ class ProjectSandbox:
             printed.write(chunk)
             last_output = time.monotonic()
         exit_code, seconds = await session.wait(), time.monotonic() - begun
-        self.log.note("[stopped at its time limit]" if session.timed_out else f"[exit status {exit_code}]")
+        end_note = "[stopped at its time limit]" if session.timed_out else f"[exit status {exit_code}]"
+        self.log.note(end_note)
         output = printed.content().decode(errors="replace")
         excerpt = output
         if session.timed_out:

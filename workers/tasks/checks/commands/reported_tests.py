@@ -120,7 +120,8 @@ async def run_tests(
     # The name of a test may hold the path of the checkout.
     report = await sandbox.in_thread(files.read, sandbox.with_usual_paths) if files else None
     if report is not None and (needs_junit or not report.is_absent):
-        outcome = replace(outcome, junit=report.accepting_retries() if outcome.has_passed else report)
+        final_report = report.accepting_retries() if outcome.has_passed else report
+        outcome = replace(outcome, junit=final_report)
     if outcome.has_passed and (reason := _contradiction(counts, outcome.junit, needs_tests)):
         await project.services.verify()
         outcome = overrule(outcome, reason)

@@ -284,9 +284,8 @@ def _excludes(run: FinderRun) -> bool:
 
 def _require_no_crash(output: str) -> None:
     if crash := _CRASH.search(output):
-        raise UnreadableFinder(
-            f"it crashed{_quote(output if crash[0].startswith('Traceback') else '', crash[0])}"
-        )
+        traceback_text = output if crash[0].startswith("Traceback") else ""
+        raise UnreadableFinder(f"it crashed{_quote(traceback_text, crash[0])}")
 
 
 def _require_clean_run(run: FinderRun, sections: list[Section], stderr: str, paths: PrintedPaths) -> None:

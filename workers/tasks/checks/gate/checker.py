@@ -123,9 +123,10 @@ class SandboxChecker(Checker):
         is_unstarted = not failed and cannot_start(
             setup.recheck if request.arguments else shell_line(setup.check), outcome
         )
+        status = CheckOutcome.NOT_STARTED if is_unstarted else outcome.status
         outcome = replace(
             outcome,
-            status=CheckOutcome.NOT_STARTED if is_unstarted else outcome.status,
+            status=status,
             output=outcome.digest or "no output",
             junit=junit,
             excerpt="",

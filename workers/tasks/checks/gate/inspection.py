@@ -87,7 +87,8 @@ class Inspection:
                 for finding in await self._by_runs(head, size)
                 if await self._author(head, finding, size) == position
             ]
-            early = set(proposed.early_test_edits if proposed.terms.has_failed_check else own.tests.edits)
+            early_edits = proposed.early_test_edits if proposed.terms.has_failed_check else own.tests.edits
+            early = set(early_edits)
             late = [test for digest, test in own.tests.edits.items() if digest not in early]
             findings, changed = by_runs.split_changed(findings, late, has_report=bool(after.listed))
             evades = bool(findings) and by_runs.evades_failure(
@@ -153,7 +154,8 @@ class Inspection:
 
             async def outdated(attempt: int) -> list[CheckFinding]:
                 old = await self._run(prefix, tuple(diff.test_paths), attempt) if diff.changes_code else None
-                return by_runs.outdated_tests(diff, before, after, before if old is None else _result_of(old))
+                with_old_tests = before if old is None else _result_of(old)
+                return by_runs.outdated_tests(diff, before, after, with_old_tests)
 
             first = await outdated(0)
             second = await outdated(1) if first and self._needs_proof(prefix) else first

@@ -183,7 +183,8 @@ def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> 
     def lines(entry: Entry | None) -> list[bytes]:
         if entry is None:
             return []
-        return (stack.blobs[entry.blob] if entry.blob in stack.blobs else read(entry.blob)).split(b"\n")
+        content = stack.blobs[entry.blob] if entry.blob in stack.blobs else read(entry.blob)
+        return content.split(b"\n")
 
     written = set[tuple[str, int]]()
     for path, before, after in stack.items[position].changed:

@@ -74,11 +74,12 @@ class Stack(Workspaces):
         if verdict.is_repeat or verdict.answer is None or verdict.answer.kind is not AnswerKind.LANDED:
             return None
         change = change_of(record, verdict, IN_GIT)
+        landed = (*self.landed, change) if change else self.landed
         return replace(
             self,
             state=state,
             items=(*self.items, item._replace(changed=verdict.changed)),
-            landed=(*self.landed, change) if change else self.landed,
+            landed=landed,
             blobs={**self.blobs, **dict(contents_of(record))},
         )
 

@@ -93,7 +93,8 @@ def _missing_paths(output: str, tree: SnapshotTree, directory: str) -> Iterator[
     for line in filter(_NO_FILE.search, error_lines(output)):
         for printed in _PATH.findall(_PLACE_OF_ERROR.sub("", line)):
             _, is_absolute, inside = printed.partition(f"/{CHECKOUT}/")
-            path = posixpath.normpath(inside if is_absolute else posixpath.join(directory, printed))
+            from_root = inside if is_absolute else posixpath.join(directory, printed)
+            path = posixpath.normpath(from_root)
             yield path.removeprefix(f"{tree.clone}/")
 
 

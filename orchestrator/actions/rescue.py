@@ -61,6 +61,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         reason = "its edits were made on an older commit or a base branch, and would undo later work"
         raise BadInput("TASK", reason, patch_hint(task.task_id))
     user, writer = user_name(), fleet.writer(f"client/{user_name()}")
+    overlaps = draft.result.overlaps if isinstance(draft.result, Worked) else ()
     proposed = msgspec.structs.replace(
         draft,
         reads=(),
@@ -72,7 +73,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
             is_gated=await has_gate(fleet, task.workspace),
             protect=task.terms.protect,
         ),
-        result=Worked(overlaps=draft.result.overlaps if isinstance(draft.result, Worked) else ()),
+        result=Worked(overlaps=overlaps),
         agent_id=user,
         role=PERSON,
         summary=f"{draft.summary or task.goal.strip().partition(chr(10))[0]} (rescued by {user})",

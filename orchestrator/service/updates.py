@@ -67,14 +67,17 @@ def _updates_of_end(job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
     *earlier, last = _pages(_outcome(job, goal) for goal in goals)
     for number, page in enumerate(earlier):
         yield GoalsListed(**_common_fields(job, spec, f"goals/{number}"), goals=page)
+    branch = view.published.branch if view.published else ""
+    commit = view.published.job_commit if view.published else ""
+    pull_request_url = view.pull_request.url if view.pull_request else ""
     yield JobEnded(
         **_common_fields(job, spec, "ended"),
         status=job.status,
         reason=job.reason[:MAX_TEXT_CHARS],
         workspace=spec.workspace,
-        branch=view.published.branch if view.published else "",
-        commit=view.published.job_commit if view.published else "",
-        pull_request=view.pull_request.url if view.pull_request else "",
+        branch=branch,
+        commit=commit,
+        pull_request=pull_request_url,
         cost_usd=job_cost(job, job.usd),
         retry_of=spec.retry.job,
         goal_count=len(goals),

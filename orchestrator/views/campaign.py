@@ -100,10 +100,11 @@ def campaign_of(job: JobState) -> CampaignView | None:
         tasks = ceil(campaign.left * campaign.seen_ended / fixed)
         seconds = campaign.task_ms / 1000 / campaign.ended * ceil(tasks / agents_of(spec))
         forecast = Forecast(price * campaign.left, seconds)
+    # A campaign that has ended waits for nobody.
+    pilot = Pilot.RUNNING if campaign.pilot is Pilot.WAITING and job.ends_as else campaign.pilot
     return CampaignView(
         finder=spec.until,
-        # A campaign that has ended waits for nobody.
-        pilot=Pilot.RUNNING if campaign.pilot is Pilot.WAITING and job.ends_as else campaign.pilot,
+        pilot=pilot,
         curve=campaign.curve,
         start=campaign.start,
         left=campaign.left,

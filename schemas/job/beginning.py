@@ -98,6 +98,9 @@ def _import_work(
 ) -> ImportWork:
     spec = step.spec
     tests = bool(spec.pipeline.test) or any(task.kind is TaskKind.TEST for task in spec.tasks)
+    test_directory = spec.test_directory if tests else ""
+    prepare = spec.prepare if chooses_workspace else None
+    pull_request = None if spec.plan_only else spec.pull_request
     return ImportWork(
         repository=spec.repository,
         ref=spec.ref,
@@ -107,12 +110,12 @@ def _import_work(
         exclude=spec.exclude,
         protect=spec.protect,
         paths=paths,
-        test_directory=spec.test_directory if tests else "",
+        test_directory=test_directory,
         chooses_workspace=chooses_workspace,
-        prepare=spec.prepare if chooses_workspace else None,
+        prepare=prepare,
         gate=gate_settings(step),
         needs_gate=bool(spec.until),
-        pull_request=None if spec.plan_only else spec.pull_request,
+        pull_request=pull_request,
         follows_ref=step.job.switches.follows_ref,
         is_update=spec.retry.is_update,
         may_adopt=spec.has_default_owner,

@@ -228,6 +228,7 @@ class Step:
         linked = self.job.imported.protected if self.job.imported else ()
         accepted = (f"/{ACCEPTED_FILE}",) if self.job.switches.guides_campaign else ()
         quota = quota_of(spec, claims, is_groundwork=is_groundwork, earlier_lists=self.job.campaign.lists)
+        task_quota = quota if kind_of(work).takes_messages else None
         terms = Terms(
             consistency=spec.consistency,
             strategies=spec.strategies,
@@ -240,7 +241,7 @@ class Step:
             is_gated=self.job.is_gated and not path,
             hold=spec.accept.holds and kind_of(work).is_authored,
             protect=(*spec.protect, *linked, *accepted),
-            quota=quota if kind_of(work).takes_messages else None,
+            quota=task_quota,
         )
         task = Task(
             task_id=task_id,
@@ -330,6 +331,7 @@ class Step:
             terms = msgspec.structs.replace(state.task.terms, has_failed_check=False, was_questioned=False)
             task = msgspec.structs.replace(state.task, work=work, terms=terms)
             state = msgspec.structs.replace(state, task=task)
+        troubles = () if why is None else state.troubles
         again = self.move(
             self._with_rest_of_limit(with_rules(self._briefed(state, why), self.job.rules)),
             TaskEvent.NEXT_ROUND,
@@ -337,7 +339,7 @@ class Step:
             conflict=state.conflict.updated(merge=None, strategy=strategy),
             result=None,
             reason=why or "",
-            troubles=() if why is None else state.troubles,
+            troubles=troubles,
         )
         if again is not None and strategy is Strategy.LAST_WRITER_WINS:
             again = self.move(again, TaskEvent.MERGE_BEGUN, wait=again.wait.updated(reminders=0))

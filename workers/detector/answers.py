@@ -113,13 +113,16 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
         return answered
     own = offset if proposed.dequeues == NOT_QUEUED else proposed.dequeues
     unlanded = conflict.proposal if conflict else own
+    proposal = offset if has_landed else unlanded
+    merged_by = proposed.merge.strategy if proposed.merge and has_landed else None
+    landed_rules = proposed.rules if has_landed else ()
     return msgspec.structs.replace(
         answered,
         result=proposed.result,
-        proposal=offset if has_landed else unlanded,
+        proposal=proposal,
         changed=tuple(changed.path for changed in verdict.changed[:MAX_FILES]),
-        merged_by=proposed.merge.strategy if proposed.merge and has_landed else None,
-        rules=proposed.rules if has_landed else (),
+        merged_by=merged_by,
+        rules=landed_rules,
         agent_id=proposed.agent_id,
         summary=proposed.summary[:MAX_SUMMARY_CHARS],
         usage=proposed.usage,

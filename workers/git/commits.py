@@ -205,6 +205,7 @@ def _subject_and_body(change: Change) -> tuple[str, str]:
 
 def _message(workspace: str, change: Change) -> str:
     subject, body = _subject_and_body(change)
+    check_result = "passed" if change.stamp is not None and change.stamp.is_green else ""
     return trailers.message(
         subject,
         trailers.Trailers(
@@ -215,7 +216,7 @@ def _message(workspace: str, change: Change) -> str:
             agent=change.agent_id,
             role=change.role,
             merged_by=change.merged_by or "",
-            check="passed" if change.stamp is not None and change.stamp.is_green else "",
+            check=check_result,
         ),
         body,
         [voter if _IDENTITY.fullmatch(voter) else _address_of(voter) for voter in change.reviewed_by],

@@ -186,10 +186,11 @@ class Handlers:
         program, _ = coding_agent(role, fleet.credentials)
         access = agent_access(role, fleet.credentials)
         proxy = ModelProxy(program.model, access, chain, has_internet=program.has_internet, pause=pause)
+        # The defaults are for models without a checkout: they ask for unittest, and one file a task.
+        instructions = "" if role.prompt in DEFAULT_PROMPTS.values() else role.prompt
         tools = Tools(
             program=program,
-            # The defaults are for models without a checkout: they ask for unittest, and one file a task.
-            instructions="" if role.prompt in DEFAULT_PROMPTS.values() else role.prompt,
+            instructions=instructions,
             workspaces=self.workspaces,
             records=self.records,
             checkouts=Checkouts(self.files),

@@ -189,12 +189,15 @@ async def _states(role: Role, redis: Redis, prefix: str, now: float) -> tuple[Mo
 def _state(role: Role, breaker: BreakerState | None, line: LineState | None, now: float) -> ModelState:
     limits, rates, share = breaker_limits(role), rates_of(role), line.share if line else 1.0
     opened = breaker.opened_at if breaker else None
+    open_seconds = max(0.0, opened + limits.open_seconds - now) if opened is not None else 0.0
+    failures = breaker.failures if breaker else 0
+    cause = breaker.cause if breaker else ""
     return ModelState(
         provider=server_of(role),
         breaker=circuit(breaker, now, limits),
-        open_seconds=max(0.0, opened + limits.open_seconds - now) if opened is not None else 0.0,
-        failures=breaker.failures if breaker else 0,
-        cause=breaker.cause if breaker else "",
+        open_seconds=open_seconds,
+        failures=failures,
+        cause=cause,
         requests_per_minute=rates.requests_per_minute * share,
         tokens_per_minute=rates.tokens_per_minute * share,
         share=share,

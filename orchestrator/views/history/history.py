@@ -228,18 +228,21 @@ async def causes_of(
         for event in await events_of(log, workspace, test_path)
         if event.event_type is EventType.TEST_EXECUTED and event.snapshot >= number
     ]
+    proposed = record.payload if record is not None and isinstance(record.payload, Proposed) else None
+    task_state = job.tasks.get(change.task_id) if job is not None else None
+    undone = undone_files(job, list(changes.values())) if job is not None else None
     return Causes(
         path=path,
         line=line,
         text=lines[line - 1].decode("utf-8", "replace"),
         change=change,
-        proposed=record.payload if record is not None and isinstance(record.payload, Proposed) else None,
+        proposed=proposed,
         job=job,
-        task=job.tasks.get(change.task_id) if job is not None else None,
+        task=task_state,
         before=[changes[file.change] for file in reversed(versions) if 0 < file.change < number][:MAX_BEFORE],
         reviews=[event for event in events if event.event_type is EventType.REVIEW_SUBMITTED],
         tests=tests,
-        undone=undone_files(job, list(changes.values())) if job is not None else None,
+        undone=undone,
     )
 
 

@@ -138,11 +138,13 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
     if step.job.switches.allows_rise:
         trend, has_advanced = follow_trend(campaign, found.count)
     stops = (*campaign.stops, found.stop) if is_new_stop else campaign.stops
+    miscount = campaign.miscount if found.own_total is None else Miscount(found.own_total, listed)
+    ended_at_fall = campaign.seen_ended if has_advanced or is_new_stop else campaign.ended_at_fall
     step.change(
         campaign=campaign.updated(
             finding="",
             curve=with_point(campaign.curve, CountPoint(step.timestamp, found.count)),
-            miscount=campaign.miscount if found.own_total is None else Miscount(found.own_total, listed),
+            miscount=miscount,
             examples=found.examples,
             resisting=found.resisting,
             accepted=found.accepted,
@@ -150,7 +152,7 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             # A worker that reports more work and hands out none would be asked for ever.
             has_more=found.has_more and bool(found.shares or not work.demand.tasks),
             failed=tuple(attempt for attempt in campaign.failed if attempt.task_id not in settled),
-            ended_at_fall=campaign.seen_ended if has_advanced or is_new_stop else campaign.ended_at_fall,
+            ended_at_fall=ended_at_fall,
             trend=trend,
             stops=stops[-REMEMBERED_STOPS:],
             has_finder_failed=found.has_failed,

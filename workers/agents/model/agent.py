@@ -223,13 +223,15 @@ class ModelAgent(Agent):
     ) -> Call:
         options, task = self._role.options, context.task
         temperature, seed = options.get("temperature", "0"), options.get("seed", "0")
+        chosen_temperature = None if temperature == "none" else float(temperature)
+        chosen_seed = None if seed == "none" else int(seed)
         return Call(
             model=self._role.model,
             system=prompt.system,
             messages=messages,
             max_output_tokens=self._output_limit,
-            temperature=None if temperature == "none" else float(temperature),
-            seed=None if seed == "none" else int(seed),
+            temperature=chosen_temperature,
+            seed=chosen_seed,
             json_schema=prompt.json_schema,
             deadline_seconds=max(seconds, 0.001),
             origin=Origin.of(task),

@@ -165,11 +165,12 @@ def start_of(preset: Preset, places: PresetValues, instructions: Sequence[str] =
         words = (_filled(word, values) for word in groups.get(argument, (argument,)))
         arguments += instructions if argument == "{instructions}" else words
     in_argv = any("{message}" in argument for argument in preset.argv)
+    stdin = b"" if in_argv else encode_message(preset, places.message)
     return Start(
         argv=(preset.program, *arguments),
         environment={name: _filled(value, values) for name, value in environment.items()},
         files={path: _filled(content, values) for path, content in preset.files.items()},
-        stdin=b"" if in_argv else encode_message(preset, places.message),
+        stdin=stdin,
     )
 
 

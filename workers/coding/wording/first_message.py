@@ -93,13 +93,14 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, quotes_others:
         "When you end your turn, the check runs on a clean copy with your edits, without a network. If your "
         "edits make it fail, you get its output and can correct them."
     )
+    review_notice = _REVIEWED if task.terms.hold else ""
     return paragraphs(
         task.goal,
         *map(str, task.answers),
         scope_of(task, work),
         protection_notice(task),
         campaign_notice(task),
-        _REVIEWED if task.terms.hold else "",
+        review_notice,
         project_notes(task, briefing, check_notice),
         others,
     )

@@ -164,15 +164,18 @@ class WarmStart:
         # This run may not have rebuilt all that the older cache held of the files that had changed.
         differing = older.difference.paths if older else frozenset(tree.committed.changes)
         has_landed_work = tree.committed.changes or (older and older.build.workspace)
+        workspace = tree.repositories.workspace if has_landed_work else ""
+        prepared_inputs = self.prepared.manifest.inputs if self.prepared else ""
+        begun_ns = older.build.begun_ns if older else now
         return Build(
             commit=tree.history.store.first,
             differing=differing,
-            workspace=tree.repositories.workspace if has_landed_work else "",
+            workspace=workspace,
             command=command,
-            prepared=self.prepared.manifest.inputs if self.prepared else "",
+            prepared=prepared_inputs,
             has_generated_files=_has_generated_files(self.prepared),
             is_partial=was_killed,
-            begun_ns=older.build.begun_ns if older else now,
+            begun_ns=begun_ns,
             ended_ns=now,
         )
 

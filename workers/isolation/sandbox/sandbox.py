@@ -391,6 +391,9 @@ class Sandbox:
 
     def _plan(self, report: int, spaces: Sequence[int], command: "_Command") -> LaunchPlan:
         limits = self._limits
+        held_limits = (
+            ["processes"] if isinstance(self._made, Namespaces) and self._made.counts_processes else []
+        )
         return LaunchPlan(
             worker=os.getpid(),
             report=report,
@@ -398,7 +401,7 @@ class Sandbox:
             stage=self._stage,
             read_only=list(command.read_only),
             groups=[(list(group.limits), str(group.procs)) for group in self._groups],
-            held=["processes"] if isinstance(self._made, Namespaces) and self._made.counts_processes else [],
+            held=held_limits,
             rlimits=_rlimits(limits),
             memory_bytes=limits.memory_bytes,
             processes=limits.processes + _OVERHEAD,

@@ -347,6 +347,7 @@ def _tree(known: _Known, number: int, committed: FileTable, heads: tuple[str, ..
     unusual = entries.select(_is_unusual)
     left_out = {path: entry for path, entry in unusual.items() if not _is_file(path, entry, contents)}
     files = entries.changed(dict.fromkeys(left_out))
+    inherited = known.newest.conversions if known.newest else Conversions(repositories.lfs)
     tree = SnapshotTree(
         number=number,
         files=files,
@@ -355,7 +356,7 @@ def _tree(known: _Known, number: int, committed: FileTable, heads: tuple[str, ..
         repositories=repositories,
         history=repositories.history(heads),
         submodules=submodules.found,
-        inherited=known.newest.conversions if known.newest else Conversions(repositories.lfs),
+        inherited=inherited,
         missing={},
     )
     pointers = {

@@ -166,13 +166,14 @@ def find_toolchains(
     secrets = [path for folder in filter(os.path.isdir, {*folders, *needed}) for path in find_secrets(folder)]
     if is_activated:
         secrets += matching(activated, python_packages.ACTIVATION_SCRIPTS)
+    virtual_environment = activated if is_activated else None
     return Toolchains(
         search_path=search_path,
         paths=shown,
         hidden=_find_hidden(secrets, shown, paths),
         variables=settings.variables,
         settings_files=settings.files,
-        virtual_environment=activated if is_activated else None,
+        virtual_environment=virtual_environment,
         user_packages=settings.home / ".local",
         web=_web_access(settings, problems),
         problems=tuple(problems),

@@ -132,16 +132,16 @@ def access_of(role: Role, credentials: Credentials) -> ServerAccess:
         **_parse_headers(lines.splitlines(), key_variable(name, "CUSTOM_HEADERS")),
         **_parse_headers(_listed(role.options.get("headers", "")), f"{place}.options.headers"),
     }
+    renewed = RenewedCredentials(source) if source else None
+    # Claude Code sends the key of `apiKeyHelper` in both headers.
+    token_headers = ("x-api-key",) if source and not source.library and role.provider == "anthropic" else ()
     return ServerAccess(
         url_of(role),
         token or key,
         headers,
         query=connection.query,
-        renewed=RenewedCredentials(source) if source else None,
-        # Claude Code sends the key of `apiKeyHelper` in both headers.
-        token_headers=("x-api-key",)
-        if source and not source.library and role.provider == "anthropic"
-        else (),
+        renewed=renewed,
+        token_headers=token_headers,
         tls=connection.tls,
         cloud=cloud,
     )

@@ -283,6 +283,7 @@ class AgentCalls:
         origin, number = self._origin, self._delivered[identity]
         own_limit, roles_limit = max(asked.limits.values(), default=None), self._roles_limit
         limit = min(filter(None, (own_limit, roles_limit)), default=added)
+        full_output = (roles_limit or ceiling) if own_limit is None and not self._server_cuts else 0
         forwarded = Forwarded(
             method=asked.method,
             target=asked.target,
@@ -297,7 +298,7 @@ class AgentCalls:
             needed_output=max(
                 USUAL_OUTPUT_TOKENS, GROWTH * self._last_output, thinking_budget(asked.document) + 1
             ),
-            full_output=(roles_limit or ceiling) if own_limit is None and not self._server_cuts else 0,
+            full_output=full_output,
             surcharges=_most_surcharges(asked, bound),
             hides_usage=asked.lacks_usage,
             receiver=receiver,

@@ -131,6 +131,10 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         return None
     approval = proposed.approval
     merged_earlier = approval.merged_by if approval else None
+    merged_by = proposed.merge.strategy if proposed.merge else merged_earlier
+    reviewed_by = approval.approvers if approval else ()
+    reverts = proposed.result.reverts if isinstance(proposed.result, Worked) else ""
+    reverted_tasks = proposed.result.reverted_tasks if isinstance(proposed.result, Worked) else ()
     return Change(
         number=verdict.answer.change,
         offset=offset,
@@ -147,13 +151,13 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         taken_from=proposed.taken_from,
         rules=proposed.rules,
         weakened=proposed.weakened,
-        merged_by=proposed.merge.strategy if proposed.merge else merged_earlier,
+        merged_by=merged_by,
         files=verdict.changed,
         message=proposed.message,
         stamp=proposed.stamp,
-        reviewed_by=approval.approvers if approval else (),
-        reverts=proposed.result.reverts if isinstance(proposed.result, Worked) else "",
-        reverted_tasks=proposed.result.reverted_tasks if isinstance(proposed.result, Worked) else (),
+        reviewed_by=reviewed_by,
+        reverts=reverts,
+        reverted_tasks=reverted_tasks,
     )
 
 

@@ -39,6 +39,12 @@ def proposal_of(
 ) -> Proposed:
     """Return the proposal for an answer. `reads` maps each file to the snapshot in which it was read."""
     read = [Judged(path=path, snapshot=number) for path, number in (reads or {}).items()]
+    summary = (answer.message.partition("\n")[0] or answer.summary) if isinstance(answer, Edits) else ""
+    message = (
+        (answer.message or answer.summary.strip() or message_from(task.goal))
+        if isinstance(answer, Edits)
+        else ""
+    )
     return Proposed(
         snapshot=snapshot,
         began=snapshot,
@@ -49,10 +55,8 @@ def proposal_of(
         result=result,
         agent_id=agent_id,
         role=task.role,
-        summary=(answer.message.partition("\n")[0] or answer.summary) if isinstance(answer, Edits) else "",
-        message=(answer.message or answer.summary.strip() or message_from(task.goal))
-        if isinstance(answer, Edits)
-        else "",
+        summary=summary,
+        message=message,
         usage=answer.usage,
     )
 

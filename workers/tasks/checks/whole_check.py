@@ -69,12 +69,15 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
     sections = (
         f"[{name} {'failed' if failed else 'passed'}]\n{outcome.output}" for name, outcome in shown.items()
     )
+    status = CheckOutcome.TIMED_OUT if any(outcome.timed_out for outcome in outcomes) else last.status
+    tests_passed = last.tests_passed if failed else sum(outcome.tests_passed for outcome in outcomes)
+    earlier_failure = "" if failed else max(outcome.earlier_failure for outcome in outcomes)
     whole = replace(
         last,
-        status=CheckOutcome.TIMED_OUT if any(outcome.timed_out for outcome in outcomes) else last.status,
+        status=status,
         output=end_of("\n\n".join(sections)),
         excerpt="\n".join(f"[{name} failed]\n{outcome.excerpt}" for name, outcome in failed.items()),
-        tests_passed=last.tests_passed if failed else sum(outcome.tests_passed for outcome in outcomes),
+        tests_passed=tests_passed,
         failed_commands=frozenset(failed),
         last_output_seconds=max(outcomes, key=lambda outcome: outcome.seconds).last_output_seconds,
         seconds=max(outcome.seconds for outcome in outcomes),
@@ -82,7 +85,7 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         has_older_pass=any(outcome.has_older_pass for outcome in outcomes),
         is_fresh=all(outcome.is_fresh for outcome in outcomes),
         has_prepared=any(outcome.has_prepared for outcome in outcomes),
-        earlier_failure="" if failed else max(outcome.earlier_failure for outcome in outcomes),
+        earlier_failure=earlier_failure,
         junit=None,
     )
     if not whole.timed_out and any(outcome.name_failed_tests() for outcome in failed.values()):

@@ -48,6 +48,7 @@ async def merge_change(
     wanted = set(carried.paths)
     edits = [edit for edit in await asyncio.to_thread(edits_between, old, edited) if edit.path in wanted]
     move, merged = await asyncio.to_thread(merge_edits, edits, old, new)
+    message = change.summary if change.commit else change.message
     proposed = Proposed(
         snapshot=newest,
         began=newest,
@@ -58,7 +59,7 @@ async def merge_change(
         agent_id=change.agent_id,
         role=change.role,
         summary=change.summary,
-        message=change.summary if change.commit else change.message,
+        message=message,
         weakened=change.weakened,
     )
     return MergedChange(proposed, sorted(move.conflicts), old, new)

@@ -103,13 +103,14 @@ async def import_files(
         carried = Proposed(snapshot=view.changes, carried=part, result=Imported(commit="", files=()))
         await access.record(access.writer.of_round(view.name, task.job_id, task_id, 1, carried))
     choice = WorkspaceChoice(workspace=view.name, ref=ref, change=view.changes)
+    reported_choice = choice if work.chooses_workspace and (is_elsewhere or not work.is_again) else None
     result = Imported(
         commit=commit or source.commit,
         files=tuple(file.path for file in selection.files),
         absent=selection.absent,
         skipped=tuple(SkippedFile(path=skip.path, reason=skip.reason) for skip in selection.skipped),
         start=start,
-        choice=choice if work.chooses_workspace and (is_elsewhere or not work.is_again) else None,
+        choice=reported_choice,
         has_gate=view.base.gate is not None,
         protected=linked,
     )

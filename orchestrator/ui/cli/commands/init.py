@@ -88,13 +88,15 @@ def init(
     if prepare is None or check is None:
         projects = _detect(tree, start.directory, is_needed=prepare is None and check is None)
     replaced = _read_replaced(path)
+    agent_or_agents = agents if len(agents) > 1 else agents[0]
+    kept_model = replaced.model if replaced.agents == tuple(agents) else None
     common = JobDefaults().overridden(
-        agent=agents if len(agents) > 1 else agents[0],
+        agent=agent_or_agents,
         budget=budget,
         parallel=parallel,
         # No option could bring these back.
         protect=replaced.protect,
-        model=replaced.model if replaced.agents == tuple(agents) else None,
+        model=kept_model,
         services=replaced.services,
         hooks=replaced.hooks,
         fresh_check=replaced.fresh_check,

@@ -117,9 +117,10 @@ class SandboxFinders(Finders):
             raise UnreadableFinder(f"its output exceeds {MAX_OUTPUT_BYTES >> 20} MiB", _NARROW)
         if not written.texts[FOLDER]:  # the shell has not reached the command, or its files were removed
             raise UnreadableFinder(f"its output is lost ({ended.output!r})")
+        status = 0 if ended.is_overruled else ended.exit_code
         return FinderRun(
             command=finder.command,
-            status=0 if ended.is_overruled else ended.exit_code,
+            status=status,
             stdout=written.texts[STDOUT],
             stderr=written.texts[STDERR],
             directory=finder.directory,

@@ -48,12 +48,13 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
     ]
     others = ((listed.problem, "") for listed in census.problems if listed.key not in failed)
     blamed = {task_id for _, task_id in resisting}
+    stop = census.digest if census.is_partial else 0
     return Found(
         snapshot=snapshot,
         count=len(census),
         own_total=census.own_total,
         shares=tuple(shares),
-        stop=census.digest if census.is_partial else 0,
+        stop=stop,
         has_more=next(remaining, None) is not None,
         resisting=len(resisting),
         accepted=census.accepted,
@@ -158,10 +159,12 @@ def _parts(problems: Sequence[Counted], size: int) -> Iterator[Sequence[Counted]
 
 
 def _share_of(problems: Sequence[Counted], earlier: ShareAttempt | None = None) -> Share:
+    attempt_number = earlier.number + 1 if earlier else 1
+    follows = earlier.task_id if earlier else ""
     return Share(
         problems=tuple(listed.problem for listed in problems),
         claims=tuple(dict.fromkeys(listed.identity for listed in problems)),
         keys=tuple(listed.key for listed in problems),
-        attempt=earlier.number + 1 if earlier else 1,
-        follows=earlier.task_id if earlier else "",
+        attempt=attempt_number,
+        follows=follows,
     )

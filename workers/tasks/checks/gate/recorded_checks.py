@@ -86,6 +86,7 @@ class RecordedChecks:
             failures = [CheckRun(CheckOutcome.FAILED, self.clean(run.earlier_failure))]
         is_flaky = run.has_passed and run.is_verdict and bool(failures)
         shown = failures[-1] if is_flaky else run
+        failure_output = "" if shown.has_passed else last_lines(shown.output, MAX_REASON_CHARS)
         return CheckEnded(
             run_id=begun.run_id,
             head=begun.head,
@@ -95,6 +96,6 @@ class RecordedChecks:
             seconds=seconds,
             is_flaky=is_flaky,
             is_remembered=run.is_remembered,
-            output="" if shown.has_passed else last_lines(shown.output, MAX_REASON_CHARS),
+            output=failure_output,
             failed_tests=self.test_names(sorted(shown.failed_tests)),
         )

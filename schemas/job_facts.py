@@ -12,7 +12,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
-from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.results import Result
 
@@ -382,6 +382,22 @@ class TasksWaiting(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     role: str
 
 
+class JobAdmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobAdmitted"):
+    """The job's group has room for it."""
+
+    usd: float = 0.0
+    """The group's budget at this time."""
+    rules: tuple[str, ...] = ()
+
+
+class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GroupChanged"):
+    """A user changes the limits or the rules of the job's group. The job may have ended."""
+
+    group: GroupSpec
+    at: int
+    """Just after the `stated_at` of the limits that it replaces, so that no client's clock counts."""
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -403,6 +419,8 @@ FactPayload = (
     | WorkPaused
     | TaskDropped
     | TasksWaiting
+    | JobAdmitted
+    | GroupChanged
 )
 
 

@@ -262,6 +262,22 @@ class PullRequestSpec(_Spec, frozen=True, kw_only=True):
     """The review comments and CI failures that the job is to fix. Filled in by `convoy pr fix`."""
 
 
+class GroupSpec(_Spec, frozen=True, kw_only=True):
+    """A group: the jobs of one owner that share a name and its limits. The latest limits apply to all."""
+
+    name: str
+    usd: float = 0.0
+    """The budget of all its jobs together; 0: the one that the group has, if any."""
+    max_targets: int = 4
+    """The most jobs that work at once."""
+    max_pull_requests: int = 25
+    """The most pull requests that are open at once; 0: no limit."""
+    pilot: int = 0
+    """The number of targets after which the others wait for a person's approval; 0: they don't wait."""
+    rules: tuple[str, ...] = ()
+    """Rules for the agents of all jobs that start from now on."""
+
+
 class JobMode(Flag):
     """The kinds of tasks that a job has. A job that lists its tasks can have both."""
 
@@ -367,6 +383,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """Names and values by which jobs are found, such as `team: payments`."""
     has_default_owner: bool = False
     """A client has filled in `owner`. The job may continue a result from before jobs had owners."""
+    group: GroupSpec | None = None
+    """The job waits for its turn in this group, and its coding agents write only in `directory`."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

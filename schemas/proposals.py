@@ -151,6 +151,9 @@ class Terms(_Record, frozen=True, kw_only=True):
     """The fleet had ceilings when the round was dispatched. An empty Redis can't tell a worker that."""
     earlier_usd: float = 0.0
     """The cost of the jobs that this job continues."""
+    group: str = ""
+    group_usd: float = 0.0
+    """The budget that the job shares with its group; 0: there is none."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):

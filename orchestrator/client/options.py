@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
 from codeconvoy.orchestrator.actions.project.job_of_goals import (
+    StartingPoint,
     Warn,
     check_campaign,
     choose_ref,
@@ -117,6 +118,14 @@ def make_job(
         start, chosen, (*goals, *issues.values()), workspace=workspace, plan=plan, until=until
     )
     return _over_job(_with_issues(replace(spec, pull_request=pull_request), tuple(issues)), options)
+
+
+def make_job_at(start: StartingPoint, defaults: JobDefaults, goal: str, options: JobOptions) -> JobSpec:
+    """Return the job of one goal for a repository that may have no clone here."""
+    chosen = _over_defaults(defaults, options)
+    spec = job_of_goals(start, chosen, [goal], plan=options.get("plan", False), until=options.get("until"))
+    spec = replace(spec, repository=start.repository, pull_request=pull_request_of(None, options))
+    return _over_job(spec, options)
 
 
 def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpec:

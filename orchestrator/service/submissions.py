@@ -20,6 +20,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
+from codeconvoy.schemas.job.group import LABEL
 from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
@@ -43,6 +44,8 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
         BadInput: it is not a job, or can't be run as written.
     """
     spec = resolve_planner(parse_json(value), roles)
+    if spec.group is not None:
+        spec = msgspec.structs.replace(spec, labels=spec.labels | {LABEL: spec.group.name})
     check_absolute(spec)
     check(spec, roles)
     return spec

@@ -10,6 +10,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.campaign.tasks import begin_campaign
 from codeconvoy.schemas.job.gate import gate_settings, wants_gate
+from codeconvoy.schemas.job.membership import admit, join_group
 from codeconvoy.schemas.job.needs import order_tasks
 from codeconvoy.schemas.job.parts import GateUse, Switches
 from codeconvoy.schemas.job.preflight import start_preflight
@@ -19,7 +20,7 @@ from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.submission_replies import refuse
 from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.job.test_paths import test_path_for
-from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, complete
 from codeconvoy.schemas.results import Checked, Imported, Planned
 from codeconvoy.schemas.tasks import ImportWork, PlanWork
@@ -47,7 +48,17 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )
-    _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
+    if spec.group is None:
+        _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
+    else:
+        join_group(step, chooses_workspace=fact.chooses_workspace)
+
+
+def on_admitted(step: Step, fact: JobAdmitted) -> None:
+    if step.job.waits_for_group:
+        admit(step, fact)
+        chooses = step.job.membership.chooses_workspace
+        _import(step, globs_of(step.spec), named_paths(step.spec.tasks), chooses_workspace=chooses)
 
 
 def globs_of(spec: JobSpec) -> tuple[str, ...]:
@@ -181,6 +192,10 @@ def on_preflight(step: Step, result: Checked) -> None:
     """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
     if not result.executed:
         step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
+    elif result.is_red and step.spec.group is not None and not step.spec.retry.follow_up:
+        # Nobody watches each target, and its pull request would be red.
+        cause = result.cause or f"exit status {result.exit_code}"
+        step.ends(JobStatus.FAILED, f"no agent was started, because the check fails already: {cause}")
     elif result.checks_nothing and step.spec.human.confirms_unchecked:
         step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")
     plan_or_begin(step)

@@ -16,7 +16,7 @@ reader of the log decides the same.
 from collections.abc import Callable
 
 from codeconvoy.schemas import budget
-from codeconvoy.schemas.job.beginning import on_submitted
+from codeconvoy.schemas.job.beginning import on_admitted, on_submitted
 from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.deadlines import (
     current,
@@ -29,6 +29,7 @@ from codeconvoy.schemas.job.deadlines import (
 from codeconvoy.schemas.job.ends import end_if_over, on_cancel_requested, on_close_answered
 from codeconvoy.schemas.job.following import follow_ref
 from codeconvoy.schemas.job.gate import on_queued, publish_landed
+from codeconvoy.schemas.job.membership import on_group_changed
 from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import count_goal_cost, limit_agents
 from codeconvoy.schemas.job.pauses import note_running, on_paused
@@ -49,7 +50,9 @@ from codeconvoy.schemas.job_facts import (
     DeadlinePassed,
     FactPayload,
     FleetPaused,
+    GroupChanged,
     Heartbeat,
+    JobAdmitted,
     JobFact,
     JobFinished,
     JobRestored,
@@ -93,8 +96,8 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
     if isinstance(payload, CallBegun | CallEnded):
         _on_call(step, payload, fact.timestamp)
-    elif isinstance(payload, TaskDropped):
-        on_dropped(step, payload)
+    elif isinstance(payload, TaskDropped | GroupChanged | JobAdmitted):
+        _on_fact_without_passes(step, payload)
     elif isinstance(payload, JobSubmitted):
         on_submission(step, payload)
         if job.spec is None and not job.ended:
@@ -114,6 +117,16 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     return step.finish(facts=job.facts + 1, updated_at=updated_at)
 
 
+def _on_fact_without_passes(step: Step, payload: TaskDropped | GroupChanged | JobAdmitted) -> None:
+    match payload:
+        case TaskDropped():
+            on_dropped(step, payload)
+        case GroupChanged():
+            on_group_changed(step, payload)
+        case JobAdmitted():
+            on_admitted(step, payload)
+
+
 def _on_heartbeat(step: Step, beat: Heartbeat) -> tuple[JobState, tuple[Command, ...]]:
     note_running(step, beat.at)
     if not has_slow_cause(step.job, step.timestamp):
@@ -123,6 +136,8 @@ def _on_heartbeat(step: Step, beat: Heartbeat) -> tuple[JobState, tuple[Command,
 
 
 def _run_passes(step: Step) -> None:
+    if step.job.waits_for_group:
+        return
     for run_pass in PASSES:
         run_pass(step)
 

@@ -12,6 +12,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
+from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
 
@@ -123,6 +124,21 @@ class InboxState(Part, frozen=True, kw_only=True):
     """If false, no task waits for an answer."""
     rules: tuple[UserMessage, ...] = ()
     """The rules that users have given to all agents of this job. See `rules`."""
+
+
+class Membership(Part, frozen=True, kw_only=True):
+    """A job's place in its group. The rules are in `membership`."""
+
+    group: GroupSpec | None = None
+    stated_at: int = 0
+    """When these limits were stated; 0 if they are only a copy of an earlier job's."""
+    is_waiting: bool = False
+    chooses_workspace: bool = False
+    """The flag of the job's submission, kept for its import."""
+    usd: float = 0.0
+    """The group's budget when the job was admitted."""
+    is_approved: bool = False
+    """A person has approved the group's pilot through this job."""
 
 
 class WorkPause(Part, frozen=True, kw_only=True):

@@ -444,9 +444,16 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     pauses: parts.PauseState = parts.PauseState()
     closing: parts.Closing = parts.Closing()
     campaign: Campaign = Campaign()
+    membership: parts.Membership = parts.Membership()
+
+    @property
+    def waits_for_group(self) -> bool:
+        return self.membership.is_waiting and self.status is JobStatus.RUNNING and self.ends_as is None
 
     def pause_reason(self, now: int) -> str:
         """Return why a worker waits at this time; empty if none does."""
+        if self.waits_for_group and (group := self.membership.group):
+            return f"waiting for its turn in a group: convoy status {group.name}"
         pause = self.pauses.reported
         return pause.reason if now < pause.until and not self.ended else ""
 

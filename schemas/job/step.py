@@ -10,7 +10,7 @@ from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
-from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.globs import from_top, literal_glob, matches
 from codeconvoy.schemas.job.campaign.finder import quota_of
 from codeconvoy.schemas.job.delay_causes import noted
 from codeconvoy.schemas.job.parts import NEVER, Discussion
@@ -33,7 +33,7 @@ from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
 from codeconvoy.schemas.reasons import MAX_FEEDBACK_CHARS, Conflicts, Reason, StaleReads, as_feedback
-from codeconvoy.schemas.tasks import EditWork, MergeWork, ReleaseWork, Task, Work
+from codeconvoy.schemas.tasks import AddTestsWork, EditWork, MergeWork, ReleaseWork, Task, Work
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.votes import Ballot
 
@@ -238,6 +238,8 @@ class Step:
             budget=spec.budget,
             owner=spec.owner,
             earlier_usd=spec.retry.spent_usd,
+            group=spec.group.name if spec.group else "",
+            group_usd=self.job.membership.usd,
             is_gated=self.job.is_gated and not path,
             hold=spec.accept.holds and kind_of(work).is_authored,
             protect=(*spec.protect, *linked, *accepted),
@@ -259,7 +261,7 @@ class Step:
             deadline_seconds=spec.round_seconds,
             priority=spec.priority,
             directory=spec.directory,
-            work=work,
+            work=_confined(work, spec.directory) if spec.group and spec.directory and not path else work,
             services=spec.services,
             hooks=spec.hooks,
             prepare_inputs=spec.prepare_inputs,
@@ -421,6 +423,17 @@ class Step:
         """Void a waiting task, because its job is ending."""
         if (voided := self.move(self.tasks[task_id], TaskEvent.GIVEN_UP, reason=self.job.reason)) is not None:
             self.void(voided)
+
+
+def _confined(work: Work, folder: str) -> Work:
+    """Keep an agent in a folder, since other jobs of its group may work on the rest of the repository."""
+    prefix = f"{literal_glob(folder)}/"
+    if isinstance(work, EditWork):
+        inside = tuple(glob for glob in work.writes if f"/{glob.lstrip('/')}".startswith(prefix))
+        return msgspec.structs.replace(work, writes=inside or (prefix,))
+    if isinstance(work, AddTestsWork):
+        return msgspec.structs.replace(work, writes=tuple(from_top(glob, folder) for glob in work.writes))
+    return work
 
 
 def _in_next_round(state: TaskState) -> TaskState:

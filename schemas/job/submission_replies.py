@@ -78,7 +78,8 @@ def reply(step: Step) -> None:
     """Answer the waiting submissions, once it is known whether the job can begin."""
     job = step.job
     refusal = refusal_of(job)
-    if job.submissions.unanswered and (refusal is not None or job.imported is not None):
+    is_accepted = job.imported is not None or job.waits_for_group  # its turn may be days away
+    if job.submissions.unanswered and (refusal is not None or is_accepted):
         step.commands += [
             AnswerSubmission(submission, _refusal_for(job, submission))
             for submission in job.submissions.unanswered

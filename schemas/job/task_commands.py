@@ -83,6 +83,10 @@ def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved | Ca
         case GoalAdded() if all(task.goal != action.text for task in listed_goals(step.job)):
             _check_running(step.job, "Start another job: convoy run GOAL")
             add_goal(step, action.text)
+        case PilotApproved() if step.job.waits_for_group or (
+            step.job.membership.is_approved and not step.spec.pilot
+        ):
+            step.change(membership=step.job.membership.updated(is_approved=True))
         case PilotApproved() if step.job.campaign.pilot is not Pilot.APPROVED:
             _check_running(step.job, "Continue it with `convoy retry`")
             approve_pilot(step)

@@ -70,6 +70,8 @@ class Origin:
     """Filled in for each call by `Budgets.with_ceilings`, since the operator may change them."""
     needs_ceilings: bool = False
     """No call is made until the orchestrator's ceilings are known."""
+    group: str = ""
+    group_usd: float = 0.0
 
     @classmethod
     def of(cls, task: Task) -> "Origin":
@@ -83,16 +85,18 @@ class Origin:
             task.owner,
             terms.earlier_usd,
             needs_ceilings=terms.has_ceilings,
+            group=terms.group,
+            group_usd=terms.group_usd,
         )
 
     @property
     def has_cap(self) -> bool:
         """Whether the cost of each call is reserved before the call is made."""
-        return has_cap(self.budget) or self.ceilings.has_any
+        return has_cap(self.budget) or self.group_usd > 0 or self.ceilings.has_any
 
     @property
     def limits_money(self) -> bool:
-        return limits_money(self.budget) or self.ceilings.has_any
+        return limits_money(self.budget) or self.group_usd > 0 or self.ceilings.has_any
 
 
 class Meter(Protocol):

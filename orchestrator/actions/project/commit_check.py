@@ -15,7 +15,7 @@ from codeconvoy.workers.tasks.checks.whole_check import run_check
 
 
 def check_commit(
-    settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str
+    settings: Settings, log: CommandLog, spec: JobSpec, root: Path | str, commit: str
 ) -> CommandOutcome:
     """Run `prepare` and the check of a job from scratch, on a commit of the repository at `root`."""
     setup = check_setup_of(spec, spec.directory)

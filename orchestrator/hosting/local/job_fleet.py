@@ -230,7 +230,9 @@ def jobs_of_roles(jobs: Iterable[JobState], roles: Collection[str]) -> Iterator[
 
 def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterator[str]:
     for job in jobs_of_roles(jobs, starting):
-        if job.ends_as is None:
+        if job.waits_for_group and (group := job.membership.group):
+            yield f"Group {group.name} goes on while this fleet runs: convoy status {group.name}"
+        elif job.ends_as is None:
             yield (
                 f"Job {job.job_id} was interrupted. It resumes while this fleet runs, and may cost money.\n"
                 f"Cancel it: convoy cancel {job.job_id}"
@@ -244,7 +246,7 @@ def _report_resumed(settings: Settings, starting: Collection[str], on_note: OnNo
 
     with _redis_errors():
         jobs = asyncio.run(read())
-    for line in resumed_jobs(jobs, starting):
+    for line in dict.fromkeys(resumed_jobs(jobs, starting)):
         on_note(line)
 
 

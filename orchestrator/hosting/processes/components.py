@@ -7,6 +7,7 @@ lost.
 
 import asyncio
 import logging
+import os
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -178,7 +179,9 @@ class ComponentMaker:
 
     async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:
         # A process that has only folds never loads the agents and their sandboxes.
+        from codeconvoy.orchestrator.service.admissions import Admissions
         from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
+        from codeconvoy.orchestrator.views.pull_states import PullStates
         from codeconvoy.workers.roles.factory import check_role
         from codeconvoy.workers.roles.handlers import Handlers
 
@@ -198,7 +201,10 @@ class ComponentMaker:
 
         slots = declared.concurrency if declared is not None else SERVICE_SLOTS[role]
         pool = self._pool(role, handler, slots, health, pause)
-        return partial(run_all, [pool, chain.watch, partial(announce, fleet, role)])
+        loops: list[Engine] = [pool, chain.watch, partial(announce, fleet, role)]
+        if role == GIT_ROLE:
+            loops.append(partial(_run_until_stopped, Admissions(fleet, PullStates(os.environ)).run))
+        return partial(run_all, loops)
 
     def _chain(self, agent_id: str) -> Chain:
         """Return the safeguards around the model calls of a worker. Prompts and replies are kept if

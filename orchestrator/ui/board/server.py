@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.ui.board.forms import read_form
 from codeconvoy.orchestrator.ui.board.guard import HEADERS, Guard
 from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 from codeconvoy.orchestrator.ui.board.live import LivePage, Rendered, describe
-from codeconvoy.orchestrator.ui.board.pages import change, conflict, file, job, new_job, overview, task
+from codeconvoy.orchestrator.ui.board.pages import change, conflict, file, group, job, new_job, overview, task
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
@@ -37,6 +37,7 @@ VIEWS: Mapping[str, View] = {
     "/": overview.show,
     "/new": new_job.show,
     "/jobs/{job}": job.show,
+    "/jobs/{job}/group": group.show,
     "/jobs/{job}/tasks/{task}": task.show,
     "/workspaces/{workspace}/changes/{change}": change.show,
     "/workspaces/{workspace}/conflicts/{task}": conflict.show,

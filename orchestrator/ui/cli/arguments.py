@@ -15,6 +15,7 @@ class Panel(StrEnum):
 
     AGENTS = "Agents and limits"
     CAMPAIGN = "Campaigns"
+    GROUP = "Many repositories"
     CHECK = "The check"
     REVIEW = "Reviews"
     START = "Starting point"

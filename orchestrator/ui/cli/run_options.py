@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
 from codeconvoy.orchestrator.ui.cli.pr_options import IssueOption, PullRequestOptions, TrustOption
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
@@ -97,6 +97,37 @@ class RunOptions:
             rich_help_panel=Panel.CAMPAIGN,
         ),
     ] = False
+    each: Annotated[
+        bool,
+        typer.Option(
+            "--each",
+            help="Run the last argument as a goal in each of the others: clones, folders, URLs, or @FILE. "
+            "--budget and --pilot then count for the whole group.",
+            rich_help_panel=Panel.GROUP,
+        ),
+    ] = False
+    name: Annotated[
+        str | None, typer.Option(metavar="GROUP", help="The group's name.", rich_help_panel=Panel.GROUP)
+    ] = None
+    max_targets: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=MAX_PARALLEL,
+            metavar="N",
+            help="Targets at work at once. Default: 4.",
+            rich_help_panel=Panel.GROUP,
+        ),
+    ] = None
+    max_prs: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            metavar="N",
+            help="Open pull requests; 0: no limit. Default: 25.",
+            rich_help_panel=Panel.GROUP,
+        ),
+    ] = None
     check: CheckOption = None
     check_report: CheckReportOption = None
     recheck: RecheckOption = None
@@ -181,6 +212,8 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     Raises:
         BadInput: the arguments are neither goals for an agent nor one job file.
     """
+    if (options.name, options.max_targets, options.max_prs) != (None, None, None):
+        raise BadInput("--each", "it is missing, and other options need it", "Add --each and the targets")
     if options.until is not None:
         issue_flag = "--issue" if options.issue else ""
         check_campaign(arguments, options.until, "--plan" if options.plan else issue_flag)

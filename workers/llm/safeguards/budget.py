@@ -99,6 +99,10 @@ class BudgetLog(Protocol):
         """Read a job's costs from the log, at least up to its current end."""
         ...
 
+    async def group_ledger(self, owner: str, name: str) -> Ledger:
+        """Read the costs of all jobs of a group likewise."""
+        raise _unknown()
+
 
 class _NoLog(BudgetLog):
     """The log of a process that has none: nothing is admitted there."""
@@ -364,7 +368,9 @@ class Budgets:
         ledger = None
         try:
             async with asyncio.timeout(READING_SECONDS):
-                if scope.day is None:
+                if scope.group is not None:
+                    ledger = await self._log.group_ledger(*scope.group)
+                elif scope.day is None:
                     ledger = await self._log.ledger(scope.name)
                 else:
                     ledger = await self._source.ledger(scope.day, scope.name)
@@ -377,9 +383,9 @@ class Budgets:
 
 
 def _held_by_others(scope: Scope, may_pause: bool) -> Unavailable:
-    limit = "it" if scope.day is None else scope.title
-    reason = f"calls in flight hold what is left of {limit}"
-    if may_pause and scope.day is not None:
+    is_shared = scope.day is not None or scope.group is not None
+    reason = f"calls in flight hold what is left of {scope.title if is_shared else 'it'}"
+    if may_pause and is_shared:
         return CeilingReached(reason, "Wait for them", WAIT_SECONDS)
     return Unavailable("budget", reason, "Wait for them", retry_within=WAIT_SECONDS)
 

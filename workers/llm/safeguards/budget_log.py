@@ -1,12 +1,14 @@
 """The costs of model calls on the log of their job."""
 
 from collections.abc import Callable
+from functools import cached_property
 
 from typing_extensions import override
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact
 from codeconvoy.schemas.topics import Topics, partition_of
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
@@ -31,7 +33,10 @@ class JobBudgetLog(BudgetLog):
         self._bus, self._codec, self._topics = bus, codec, topics
         self._jobs, self._now, self._source = jobs, now, source
         self._producer: Producer | None = None
-        self._ends: LogEnds | None = None
+
+    @cached_property
+    def _ends(self) -> LogEnds:
+        return LogEnds(self._bus.reader(), self._topics.jobs, self._topics.partitions)
 
     @override
     async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
@@ -49,7 +54,12 @@ class JobBudgetLog(BudgetLog):
 
     @override
     async def ledger(self, job_id: str) -> Ledger:
-        if self._ends is None:
-            self._ends = LogEnds(self._bus.reader(), self._topics.jobs, self._topics.partitions)
         end = await self._ends.end(partition_of(job_id, self._topics.partitions))
         return await self._jobs.ledger(job_id, end - 1)
+
+    @override
+    async def group_ledger(self, owner: str, name: str) -> Ledger:
+        group = await self._jobs.group(owner, name, await self._ends.of_all())
+        if group is None:
+            raise Unavailable("budget", f"the projection lacks group {name}", "See `convoy doctor`")
+        return group.ledger

@@ -1,4 +1,4 @@
-"""The scopes that pay for a model call: its job, its owner's day, and the fleet's day.
+"""The scopes that pay for a model call: its job, its group, its owner's day, and the fleet's day.
 
 A call needs room in each of them. Days are those of UTC, and a call counts for the day on which it was
 admitted.
@@ -30,6 +30,8 @@ class Scope:
     remedy: str
     day: int | None = None
     """The day, counted from the epoch, if the scope ends at midnight."""
+    group: tuple[str, str] | None = None
+    """The owner and the name, if the scope is a group."""
 
 
 def day_of(timestamp: int) -> int:
@@ -43,7 +45,7 @@ def day_name(day: int, owner: str | None = None) -> str:
 
 def scopes_of(origin: Origin, day: int) -> list[Scope]:
     """Return the scopes that limit a call. The job comes first, since no waiting lifts its cap."""
-    scopes = (_job_scope(origin), *day_scopes(origin.ceilings, origin.owner, day))
+    scopes = (_job_scope(origin), _group_scope(origin), *day_scopes(origin.ceilings, origin.owner, day))
     return [scope for scope in scopes if has_cap(scope.budget)]
 
 
@@ -64,6 +66,16 @@ def day_scopes(ceilings: Ceilings, owner: str, day: int) -> list[Scope]:
         for name, usd, subject, setting in entries
         if usd
     ]
+
+
+def _group_scope(origin: Origin) -> Scope:
+    return Scope(
+        name=f"group:{origin.group}:{origin.owner}",
+        budget=Budget(usd=origin.group_usd),
+        title=f"the budget of group {origin.group}",
+        remedy=f"Raise it: convoy retry {origin.group} --budget DOLLARS",
+        group=(origin.owner, origin.group),
+    )
 
 
 def _job_scope(origin: Origin) -> Scope:

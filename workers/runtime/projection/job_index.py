@@ -6,6 +6,8 @@
     ~b:DIGEST RANK JOB      it works for this owner, path and ref; with a URL or a commit, for this owner
     ~w:WORKSPACE JOB        it works in the workspace, or has carried changes into it or out of it
     ~c:ID JOB               it continues this job or task
+    ~g:NAME OWNER JOB       it is in this group; holds its `GroupMember`
+    ~q:NAME OWNER JOB       it waits for its turn in this group
 
 The entries are in the partition of their job. The latest job has the lowest rank.
 """
@@ -16,10 +18,12 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from codeconvoy.schemas import decoding, ids
+from codeconvoy.schemas.job.group import GroupMember, member_of
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 
 SUMMARY = f"{INDEX}j:"
+WAITING = f"{INDEX}q:"
 _END = "\x1f"
 _ID_CHARS = 8
 _COMMIT = re.compile("[0-9a-f]{40}")
@@ -62,6 +66,20 @@ def by_continued(job_or_task: str) -> str:
     return f"{INDEX}c:{job_or_task}{_END}"
 
 
+def by_group(owner: str, name: str) -> str:
+    return f"{INDEX}g:{name}{_END}{owner}{_END}"
+
+
+def member_in(raw: bytes) -> GroupMember:
+    return decoding.from_msgpack(raw, type=GroupMember)
+
+
+def group_of(waiting_entry: str) -> tuple[str, str]:
+    """Return the owner and the name of the group in which a job waits."""
+    name, owner, _ = waiting_entry.removeprefix(WAITING).split(_END, 2)
+    return owner, name
+
+
 def job_of(entry: str) -> str:
     return entry.removeprefix(SUMMARY).rpartition(_END)[2]
 
@@ -88,6 +106,8 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
     if was.spec is None or was.spec is not after.spec:
         old = _of_job(was)
         new = _of_job(after)
+    old |= _of_member(was)
+    new |= _of_member(after)
     for earlier, state in after.tasks.changed_since(was.tasks).values():
         old |= dict.fromkeys(_of_task(was, earlier), b"")
         new |= dict.fromkeys(_of_task(after, state), b"")
@@ -108,6 +128,15 @@ def _of_job(job: JobState) -> dict[str, bytes]:
     return {SUMMARY + job.job_id: msgspec.msgpack.encode(summary)} | {
         term + job.job_id: b"" for term in terms
     }
+
+
+def _of_member(job: JobState) -> dict[str, bytes]:
+    if (member := member_of(job)) is None:
+        return {}
+    entries = {by_group(job.owner, member.group.name) + job.job_id: msgspec.msgpack.encode(member)}
+    if member.is_waiting:
+        entries[WAITING + _END.join((member.group.name, job.owner, job.job_id))] = b""
+    return entries
 
 
 def _of_task(job: JobState, state: TaskState | None) -> Iterator[str]:

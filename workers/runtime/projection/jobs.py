@@ -7,6 +7,7 @@ from heapq import nlargest
 from typing_extensions import override
 
 from codeconvoy.schemas.budget import Ledger
+from codeconvoy.schemas.job.group import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
@@ -61,6 +62,23 @@ class StoredJobs(Jobs):
     async def find(self, prefixes: Sequence[str], limit: int | None = None) -> Sequence[str]:
         entries = await self.fields.find(self.partitions, prefixes, limit) if prefixes else {}
         return list(dict.fromkeys(map(job_index.job_of, sorted(entries))))
+
+    @override
+    async def group(self, owner: str, name: str, ends: Sequence[int] = ()) -> JobGroup | None:
+        for partition, end in enumerate(ends):
+            if end:
+                await self._reach(partition, end)
+        entries = await self.fields.find(self.partitions, [job_index.by_group(owner, name)])
+        members = [job_index.member_in(raw) for raw in entries.values()]
+        members.sort(key=lambda member: (member.submitted_at, member.job_id))
+        return JobGroup(members) if members else None
+
+    async def _reach(self, partition: int, end: int) -> None:
+        await self.fields.read(partition, (), lambda offset, _: offset >= end)
+
+    @override
+    async def waiting_groups(self) -> set[tuple[str, str]]:
+        return set(map(job_index.group_of, await self.fields.find(self.partitions, [job_index.WAITING])))
 
     @override
     async def spec(self, job_id: str) -> JobSpec | None:

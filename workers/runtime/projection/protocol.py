@@ -14,6 +14,7 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import Stamp
+from codeconvoy.schemas.job.group import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
@@ -225,6 +226,14 @@ class Jobs(Protocol):
 
         `limit` applies to each prefix in each partition.
         """
+        ...
+
+    async def group(self, owner: str, name: str, ends: Sequence[int] = ()) -> JobGroup | None:
+        """Return a group from the index, once that has reached these offsets of the partitions of `jobs`."""
+        ...
+
+    async def waiting_groups(self) -> set[tuple[str, str]]:
+        """Return the owner and the name of each group in which a job waits for its turn."""
         ...
 
     async def spec(self, job_id: str) -> JobSpec | None:

@@ -170,6 +170,9 @@ class LogEnds:
         ends = await asyncio.shield(self._next)
         return ends[self._partitions[partition]]
 
+    async def of_all(self) -> Sequence[int]:
+        return await asyncio.gather(*(self.end(at.partition) for at in self._partitions))
+
     async def _ask(self) -> Mapping[TopicPartition, int]:
         async with self._asking:
             self._next = None

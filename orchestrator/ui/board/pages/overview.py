@@ -48,6 +48,7 @@ async def show(visit: Visit) -> PageView:
         "results": [inbox for inbox in inboxes if inbox.is_pending][:MAX_RESULTS],
         "more_results": sum(1 for inbox in inboxes if inbox.is_pending) - MAX_RESULTS,
         "max_goals": MAX_GOALS,
+        "groups": {(job.membership.group.name, job.owner): job for job in jobs if job.membership.group},
         "goals_now": lambda view: goals_now(view, of_job.get(view.job.job_id)),
         "needs": sorted(needs, key=lambda attention: attention.job.ended),
         "other_conflicts": conflicts,

@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.arguments import TaskId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.lookup import UNDECIDED, find_job_or_task, find_task
 from codeconvoy.orchestrator.views.titles import short_goal
@@ -24,13 +25,16 @@ def approve(task: TaskId = None, comment: Comment = "", output: OutputOption = O
     """Accept a change after a split vote, or a new version of one that you have rejected.
 
     `convoy task show TASK` shows the votes, and with `--diff` the change. With the id of a campaign, let it
-    go on after its pilot.
+    go on after its pilot. With a group's name, do the same, and watch the group.
 
     ```sh
     convoy approve
     convoy approve 5f0c81
     ```
     """
+    if (group := named_group(task, output)) is not None:
+        group.approve(comment)
+        return
     _decide(task, True, comment, output)
 
 

@@ -1,9 +1,8 @@
 """`convoy init`: detects a project's commands, tries them, and writes convoy.toml."""
 
 import os
-import shutil
 from collections.abc import Mapping
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
@@ -15,12 +14,12 @@ from codeconvoy.orchestrator.actions.project.defaults import (
     read_defaults,
     render_defaults,
 )
+from codeconvoy.orchestrator.actions.project.detection import choose_agent, files_of, with_usable_report
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
-from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
-from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.connection import roles_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.job_file.loading import check_reporting, problems, spec_of_goals
-from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.orchestrator.ui.cli.arguments import (
     AgentOption,
     BudgetOption,
@@ -32,7 +31,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     RecheckOption,
     UncommittedOption,
 )
-from codeconvoy.orchestrator.ui.cli.common import stderr, stdout
+from codeconvoy.orchestrator.ui.cli.common import print_note, stderr, stdout
 from codeconvoy.orchestrator.ui.cli.init_detection import with_services_and_hooks
 from codeconvoy.orchestrator.ui.cli.init_trial import SetupTrial
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
@@ -40,11 +39,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.ecosystems.catalog import default_inputs
-from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, detect_layout, join_commands
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 
 DEFAULT_BUDGET = 20.0
@@ -81,7 +78,7 @@ def init(
     if os.path.lexists(path) and not force:
         raise BadInput(os.path.relpath(path), "it exists already", "Edit it, or replace it with --force")
     roles = roles_of(settings)
-    agents = tuple(agent or [_choose_agent(settings, roles)])
+    agents = tuple(agent or [choose_agent(settings, roles, print_note)])
     budget = _choose_budget(agents, budget, roles)
     tree = local_tree(settings, start.repository, start.ref)
     projects: list[Project] = []
@@ -104,7 +101,7 @@ def init(
     trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
     common = with_services_and_hooks(common, tree, start.directory, trial)
     has_own_report = check is not None or check_report is not None
-    projects = [_with_usable_report(project, is_wanted=not has_own_report) for project in projects]
+    projects = [with_usable_report(project, print_note, is_wanted=not has_own_report) for project in projects]
 
     def defaults_for(detected: JoinedCommands) -> JobDefaults:
         chosen = common.overridden(**asdict(detected))
@@ -139,25 +136,6 @@ def _choose_inputs(prepare: str, directory: str) -> tuple[str, ...]:
     return tuple(f"{to_top}**/{glob}" if to_top else glob for glob in default_inputs(prepare))
 
 
-def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:
-    """Return the first coding agent that can run here, or else the first one, with a warning."""
-    credentials = credentials_of(settings, roles, os.environ)
-    unusable: dict[str, BadInput] = {}
-    for role in (role for role in roles.values() if not role.needs_path):
-        try:
-            check_declared(role, credentials)
-            require_model(role, {})
-        except BadInput as error:
-            unusable[role.name] = error
-        else:
-            return role.name
-    if not unusable:
-        raise BadInput("--agent", "no role is a coding agent", "Add one to the roles file (CONVOY_ROLES)")
-    name, why = next(iter(unusable.items()))
-    stderr().print(plain(f"Warning: no coding agent can run here yet (see `convoy roles`). {name}: {why}"))
-    return name
-
-
 def _choose_budget(agents: tuple[str, ...], requested: float | None, roles: Mapping[str, Role]) -> float:
     """Check the agents and the budget as a job would."""
 
@@ -173,11 +151,7 @@ def _choose_budget(agents: tuple[str, ...], requested: float | None, roles: Mapp
 
 
 def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> list[Project]:
-    files = ProjectFiles(
-        tree.files,
-        lambda path: tree.contents.read(tree.files[path].blob),
-        lambda name: bool(shutil.which(name)),
-    )
+    files = files_of(tree)
     layout = detect_layout(files.inside(directory))
     for project in layout.projects:
         stderr().print(plain(f"Detected: {project}"))
@@ -190,15 +164,6 @@ def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> list[Proj
         reason += ", and no Makefile with a target `test`"
         raise BadInput("project", reason, "Run it in the project's folder, or give --prepare and --check")
     return layout.projects
-
-
-def _with_usable_report(project: Project, *, is_wanted: bool) -> Project:
-    program = project.kind.reporting.program if project.kind.reporting else ""
-    if is_wanted and (not program or shutil.which(program)):
-        return project
-    if is_wanted:
-        stderr().print(plain(f"Note: {project} writes no test report, since {program} is not installed"))
-    return replace(project, kind=replace(project.kind, reporting=None, parts=()))
 
 
 def _write(path: Path, text: str) -> None:

@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     terminal_control,
     with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.as_json import goal_json, job_json
@@ -149,6 +150,7 @@ def cancel_job(
 ) -> None:
     """Cancel a job, or stop one task.
 
+    A group's name stands for all its jobs.
     Changes that are ready stay in the result. A stopped task keeps its edits for `convoy retry`, and its
     job continues. The exit code is 1 if the job or task has ended in another way.
 
@@ -158,6 +160,10 @@ def cancel_job(
     ```
     """
     from codeconvoy.orchestrator.ui.cli.watching import show_to_end
+
+    if (group := named_group(job, output)) is not None:
+        group.cancel(reason, waits=not no_wait)
+        return
 
     async def work(fleet: Fleet) -> "JobState | Stopped":
         cancelled = await terminal_control().steering(fleet).cancel(job, reason, waits=not no_wait)

@@ -37,6 +37,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stored_fleet,
     with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.pr_options import AllowCiOption, TrustOption
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.schemas.budget import dollars
@@ -62,7 +63,7 @@ def fix(
         str | None,
         typer.Argument(
             metavar="[PR]",
-            help="The pull request's number or URL. Default: the latest.",
+            help="The pull request's number or URL, or a group's name. Default: the latest.",
             callback=not_empty("PR", "Give its number or URL"),
         ),
     ] = None,
@@ -101,6 +102,13 @@ def fix(
     if not all(map(math.isfinite, (budget or 0, interval))):
         bad_flag = "--budget" if math.isfinite(interval) else "--interval"
         raise BadInput(bad_flag, "it is not a number", "Give one")
+    if (group := named_group(pull_request, output)) is not None:
+        if watch:
+            raise BadInput("--watch", "it follows one pull request", "Give its URL, or leave out --watch")
+        group.fix(
+            lambda url: fix(url, False, budget, rounds, interval, trust, allow_ci_changes, output, is_verbose)
+        )
+        return
     with stored_fleet(writes=True):
         work = with_fleet(lambda fleet: _find(fleet, pull_request))
         usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)

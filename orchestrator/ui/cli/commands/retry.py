@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     terminal_control,
 )
+from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.orchestrator.ui.cli.watching import watch_job
 
@@ -38,6 +39,7 @@ def retry_job(
     """Continue the unfinished tasks of a job, or one task.
 
     Coding agents continue from their edits and conversations. If no fleet is running, one is started.
+    With a group's name, all its unfinished targets continue, and --budget is the group's new total.
     The exit code is 0 if all work is done, else 1. For a task of a running job, the command doesn't wait.
 
     ```sh
@@ -48,6 +50,9 @@ def retry_job(
     ```
     """
     rules = rule or ()
+    if (group := named_group(job, output)) is not None:
+        group.retry(budget, rules)
+        return
     with terminal_control().steer_attended(lambda steering: steering.retry(job, budget, rules)) as outcome:
         continuation, needs_workers = outcome
         job_id, state = continuation.job_id, continuation.state

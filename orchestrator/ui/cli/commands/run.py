@@ -62,6 +62,11 @@ def run(
     convoy run --agent claude-code --issue 12 --issue 15 --pr
     ```
     """
+    if options.each:
+        from codeconvoy.orchestrator.ui.cli.run_group import run_group  # slow to import
+
+        run_group(what or (), options)
+        return
     with naming_options(options, has_job_file=not are_goals(what or (), options)):
         spec = spec_of_arguments(what or (), options, load_settings().cache)
         if options.is_dry_run:

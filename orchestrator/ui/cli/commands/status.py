@@ -36,6 +36,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row, printable
@@ -65,6 +66,9 @@ def status(
     is_review: Annotated[
         bool, typer.Option("--review", "-r", help="Read each goal's diff, and drop, tell, open or apply.")
     ] = False,
+    name: Annotated[
+        str | None, typer.Argument(metavar="[GROUP]", help="Show the targets of this group instead.")
+    ] = None,
 ) -> None:
     """Show the result of your branch: which goals are ready, what needs you, and the next command.
 
@@ -76,6 +80,9 @@ def status(
     convoy status -o json | jq -r .result.next
     ```
     """
+    if name is not None:
+        _show_group(name, output, is_review=is_review)
+        return
     settings = load_settings()
     has_jobs = has_fleet(settings) or has_history(settings)
     if is_review:
@@ -115,6 +122,15 @@ def status(
         described = _KINDS[kind] if left is None else _LINGERING
         pid = f", process {process.pid}" if process else ""
         _print_row("fleet", described.format(process=pid, left=duration(left or 0)))
+
+
+def _show_group(name: str, output: Output, *, is_review: bool) -> None:
+    if is_review:
+        raise BadInput("--review", "it is for the result of one branch", "Read a target: convoy diff JOB")
+    if (group := named_group(name, output)) is None:
+        remedy = "`convoy jobs` lists jobs. Name another owner's group as OWNER/NAME"
+        raise BadInput("GROUP", f"there is no group {name!r}", remedy)
+    group.status()
 
 
 def _review(output: Output, *, has_jobs: bool) -> None:

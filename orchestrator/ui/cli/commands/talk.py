@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     terminal_control,
 )
+from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.schemas.errors import BadInput
 
@@ -51,7 +52,7 @@ def tell_agent(
 
     A finished agent continues in its own conversation. If its job has ended, that is a new job, which this
     command watches. The exit code is then 0 if it succeeded, else 1. A rule also reaches the job's later
-    agents, and those of its retries.
+    agents, and those of its retries. With a group's name, it reaches all of its jobs.
 
     ```sh
     convoy tell 5f0c81 "Keep the old name as an alias"
@@ -97,6 +98,9 @@ def _send(
         text = sys.stdin.buffer.read().decode(errors="replace")
     check_text(text)
     wanted = None if argument is None else task
+    if not is_answer and (group := named_group(wanted, output)) is not None:
+        group.tell(text, budget)
+        return
     tell = partial(Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer)
     with terminal_control().steer_attended(tell) as (continuation, needs_workers):
         job_id, state = continuation.job_id, continuation.state

@@ -6,6 +6,7 @@ import typer
 
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption
+from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.run_update import run_update
 
 
@@ -26,6 +27,7 @@ def update_result(
 
     Goals that merge and pass the check cost no model call. A conflict or a failing check goes to the agent
     of that goal. A pull request gets a merge of its base, without a force push.
+    With a group's name, all its results are updated, and --budget is the group's new total.
 
     The exit code is 0 if the result has all of its goals afterwards, else 1.
 
@@ -34,4 +36,7 @@ def update_result(
     convoy update 5f0c --budget 2
     ```
     """
+    if (group := named_group(job, output)) is not None:
+        group.update(budget)
+        return
     run_update(job, budget, output, is_verbose=is_verbose, offers_review=True)

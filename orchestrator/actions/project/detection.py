@@ -1,0 +1,63 @@
+"""Chooses settings for a project that has none: for `convoy init`, and for the targets of a group."""
+
+import os
+import shutil
+from collections.abc import Mapping
+from dataclasses import asdict, replace
+
+from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
+from codeconvoy.orchestrator.actions.project.job_of_goals import Warn
+from codeconvoy.orchestrator.actions.project.services import detect_services
+from codeconvoy.orchestrator.fleet.connection import credentials_of
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.job_file.model_checks import require_model
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.ecosystems.repository import Project, detect_layout, join_commands
+from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.roles.factory import check_declared
+
+
+def files_of(tree: SnapshotTree) -> ProjectFiles:
+    return ProjectFiles(
+        tree.files,
+        lambda path: tree.contents.read(tree.files[path].blob),
+        lambda name: bool(shutil.which(name)),
+    )
+
+
+def detect_defaults(files: ProjectFiles, directory: str, warn: Warn) -> JobDefaults:
+    """Return the commands, services and hooks that `convoy init --no-preflight` would write for a folder."""
+    layout = detect_layout(files.inside(directory))
+    projects = [with_usable_report(project, warn, is_wanted=True) for project in layout.projects]
+    services, _ = detect_services(files, directory)
+    return JobDefaults(services=services, hooks=detect_hooks(files), **asdict(join_commands(projects)))
+
+
+def choose_agent(settings: Settings, roles: Mapping[str, Role], warn: Warn) -> str:
+    """Return the first coding agent that can run here, or else the first one, with a warning."""
+    credentials = credentials_of(settings, roles, os.environ)
+    unusable: dict[str, BadInput] = {}
+    for role in (role for role in roles.values() if not role.needs_path):
+        try:
+            check_declared(role, credentials)
+            require_model(role, {})
+        except BadInput as error:
+            unusable[role.name] = error
+        else:
+            return role.name
+    if not unusable:
+        raise BadInput("--agent", "no role is a coding agent", "Add one to the roles file (CONVOY_ROLES)")
+    name, why = next(iter(unusable.items()))
+    warn(f"Warning: no coding agent can run here yet (see `convoy roles`). {name}: {why}")
+    return name
+
+
+def with_usable_report(project: Project, warn: Warn, *, is_wanted: bool) -> Project:
+    program = project.kind.reporting.program if project.kind.reporting else ""
+    if is_wanted and (not program or shutil.which(program)):
+        return project
+    if is_wanted:
+        warn(f"Note: {project} writes no test report, since {program} is not installed")
+    return replace(project, kind=replace(project.kind, reporting=None, parts=()))

@@ -1,0 +1,179 @@
+"""Makes a job for each target of a group: a clone, a folder in one, or a URL. No target is written to."""
+
+import asyncio
+import os
+import re
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.project.commit_check import check_commit
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, read_defaults
+from codeconvoy.orchestrator.actions.project.detection import choose_agent, detect_defaults, files_of
+from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, Warn, read_project
+from codeconvoy.orchestrator.actions.project.local_commands import local_tree
+from codeconvoy.orchestrator.actions.project.survey import survey
+from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.client.control import JobControl
+from codeconvoy.orchestrator.client.options import JobOptions, make_job_at
+from codeconvoy.orchestrator.fleet.connection import roles_of
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job.group import target_of
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
+from codeconvoy.workers.git.source import Local, locate
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+
+MAX_TARGETS = 1_000
+_READ_AT_ONCE = 4
+
+
+def list_targets(arguments: Iterable[str], warn: Warn) -> list[str]:
+    """Return URLs and absolute folders, each once. `@FILE` lists targets, with paths from its own folder."""
+    targets = []
+    for argument in arguments:
+        if argument.startswith("@") and not os.path.isdir(argument):
+            file = Path(argument[1:]).expanduser()
+            targets += [_absolute(line, file.parent) for line in _lines_of(file)]
+        elif os.path.isfile(argument):  # a glob matches the README beside the services, too
+            warn(f"Note: skipping the file {argument}. If it lists targets, write @{argument}")
+        else:
+            targets.append(_absolute(argument, Path.cwd()))
+    targets = list(dict.fromkeys(targets))
+    if not 0 < len(targets) <= MAX_TARGETS:
+        remedy = f"Give 1 to {MAX_TARGETS:,} clones, folders or URLs, and then the goal"
+        raise BadInput("--each", f"there are {len(targets):,} targets", remedy)
+    return targets
+
+
+def _lines_of(file: Path) -> list[str]:
+    try:
+        lines = [line.strip() for line in file.read_text(encoding="utf-8-sig").splitlines()]
+    except (OSError, ValueError) as error:
+        raise BadInput("--each", f"{str(file)!r} can't be read: {error}", "List one target a line") from error
+    return [line for line in lines if line and not line.startswith("#")]
+
+
+def _absolute(target: str, folder: Path) -> str:
+    location = locate(target)
+    return os.path.realpath(folder / location.path) if isinstance(location, Local) else target
+
+
+@dataclass(frozen=True)
+class TargetPlanner:
+    """Plans the jobs of one command. The options override each target's own settings."""
+
+    control: JobControl
+    group: GroupSpec
+    goal: str
+    options: JobOptions
+    is_dry_run: bool = False
+
+    def plan(self, targets: Sequence[str]) -> tuple[dict[str, Preview], dict[str, str]]:
+        """Return the jobs, and the reasons why the other targets have none; both by target."""
+        jobs = {}
+        problems = {}
+        with ThreadPoolExecutor(_READ_AT_ONCE) as pool:
+            for target, planned in zip(targets, pool.map(self._try, targets), strict=True):
+                if isinstance(planned, str):
+                    problems[target_of(JobSpec(repository=target))] = planned
+                else:
+                    jobs[target_of(planned.spec)] = planned
+        return jobs, problems
+
+    def _try(self, target: str) -> Preview | str:
+        try:
+            return self.control.preview(self._job_for(target), is_dry_run=self.is_dry_run)
+        except (ConvoyError, OSError) as error:
+            return str(error)
+
+    @cached_property
+    def _default_agent(self) -> str:
+        return choose_agent(self.control.settings, roles_of(self.control.settings), self.control.on_note)
+
+    def _job_for(self, target: str) -> JobSpec:
+        start, defaults = self._read(target)
+        if not (defaults.agents or self.options.get("agent")):
+            defaults = replace(defaults, agent=self._default_agent)
+        spec = make_job_at(start, defaults, self.goal, self.options)
+        if not spec.check and self.options.get("check") is None:
+            raise BadInput(
+                "check", "none was found", f"Add a {FILE_NAME}, or give --check; '' checks nothing"
+            )
+        return replace(spec, group=self.group, workspace=_workspace_of(spec, self.group.name))
+
+    def _read(self, target: str) -> tuple[StartingPoint, JobDefaults]:
+        def warn(note: str) -> None:
+            self.control.on_note(f"{target}: {note}")
+
+        settings = self.control.settings
+        start = StartingPoint(target, "HEAD", "")
+        if os.path.isabs(target) and not _is_bare(Path(target)):
+            if not os.path.isdir(target):
+                raise BadInput("target", "there is no such folder", "Check the path")
+            file, start, defaults = read_project(
+                Path(target), settings.cache, warn, include_uncommitted=False
+            )
+            if start.path != Path(target):
+                raise BadInput("target", "the folder has no committed file", "Commit it, or leave it out")
+            if file is not None:
+                return start, defaults
+        files = files_of(local_tree(settings, start.repository, start.ref))
+        if start.directory or not files.has(FILE_NAME):
+            return start, detect_defaults(files, start.directory, warn)
+        return start, _parse_defaults(files.read(FILE_NAME))
+
+
+def _is_bare(folder: Path) -> bool:
+    return (folder / "HEAD").is_file() and (folder / "objects").is_dir()
+
+
+def _parse_defaults(content: bytes) -> JobDefaults:
+    with TemporaryDirectory() as folder:
+        path = Path(folder, FILE_NAME)
+        path.write_bytes(content)
+        try:
+            return read_defaults(path)
+        except BadInput as error:
+            raise BadInput(FILE_NAME, error.reason, error.remedy) from error
+
+
+def _workspace_of(spec: JobSpec, group: str) -> str:
+    """Name a workspace that no other target shares. One keeps its commands, so corrected ones get another."""
+    target = target_of(spec)
+    settings = (spec.check, spec.prepare, spec.services, spec.hooks, spec.preflight, spec.pull_request)
+    digest = ids.sha256(ascii((spec.owner, target, spec.until, settings)).encode())[:10]
+    words = re.findall("[A-Za-z0-9]+", os.path.basename(target)[:40])
+    return "-".join((group, *words, digest))
+
+
+@dataclass(frozen=True, slots=True)
+class TargetTrial:
+    """The outcome of a dry run for one target."""
+
+    state: str
+    problems: int | None = None
+    reason: str = ""
+
+
+def try_target(settings: Settings, job: Preview) -> TargetTrial:
+    """Run a target's check and its finder in the sandbox of this machine."""
+    spec = job.spec
+    try:
+        outcome = None
+        if spec.preflight and spec.check:
+            outcome = check_commit(settings, CommandLog(), spec, spec.repository, job.commit)
+            if outcome.failed_prerequisite is not None:
+                return TargetTrial("unusable", reason=outcome.cause)
+        problems = len(asyncio.run(survey(spec, settings)).problems) if spec.until else None
+    except ConvoyError as error:
+        return TargetTrial("unusable", reason=str(error))
+    if outcome is not None and not outcome.has_passed:
+        return TargetTrial("red", problems, outcome.cause or f"exit status {outcome.exit_code}")
+    return TargetTrial("clean" if problems == 0 else "ready", problems)

@@ -1,0 +1,160 @@
+"""Starts and steers the jobs of a group. The fleet enforces its limits, so a caller may leave at any time."""
+
+import uuid
+from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.cancel import cancel, write_fact
+from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.retry import retry
+from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.actions.submit import Preview, submit
+from codeconvoy.orchestrator.actions.update import update
+from codeconvoy.orchestrator.actions.vote import approve_pilot
+from codeconvoy.orchestrator.fleet.client_records import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.job_file.group_checks import check_group
+from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.commands import RuleCommand
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.group import GroupMember, GroupTarget, JobGroup, target_of
+from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
+from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
+
+
+class GroupSteering:
+    """One group on a connected fleet. A target that refuses an action stops no other."""
+
+    def __init__(self, fleet: Fleet, owner: str, name: str) -> None:
+        self.fleet = fleet
+        self.problems: dict[str, str] = {}
+        """The reasons of the refusals, by target."""
+        self._owner = owner
+        self._name = name
+        self._jobs = fleet.jobs()
+        self._ends = LogEnds(fleet.bus.reader(), fleet.topics.jobs, fleet.topics.partitions)
+
+    async def find(self) -> JobGroup | None:
+        """Return the group with all facts that are on the log by now."""
+        return await self._jobs.group(self._owner, self._name, await self._ends.of_all())
+
+    async def read(self) -> JobGroup:
+        if (group := await self.find()) is None:
+            remedy = "`convoy jobs` shows owners and labels. Name another owner's group as OWNER/NAME"
+            raise BadInput("GROUP", f"{self._owner!r} has no group {self._name!r}", remedy)
+        return group
+
+    async def join(self, jobs: Mapping[str, Preview], limits: Mapping[str, Any]) -> list[JobSpec]:
+        """Apply the limits that a command names, and return those of its jobs that the group lacks."""
+        specs = [job.submitted for job in jobs.values()]
+        if (group := await self.find()) is None:
+            return specs
+        await self._check_same_change(group, specs[0])
+        changed = await self.change(**limits)
+        return [replace(spec, group=changed) for spec in specs if _is_lacking(group, spec)]
+
+    async def _check_same_change(self, group: JobGroup, wanted: JobSpec) -> None:
+        kept = next((target for target in group.targets.values() if not _is_false_start(target)), None)
+        spec = await self._jobs.spec(kept.current.job_id) if kept else None
+        if spec and (spec.goal, spec.until or spec.retry.finder) != (wanted.goal, wanted.until):
+            remedy = f'Choose another name, or add a rule: convoy tell {self._name} "RULE"'
+            raise BadInput("--name", f"group {self._name!r} has another goal or another --until", remedy)
+
+    async def submit(self, specs: Iterable[JobSpec]) -> None:
+        for spec in specs:
+            try:
+                await submit(self.fleet, spec, is_starting=True, key=_key_of(spec))
+            except BadInput as error:
+                self.problems[target_of(spec)] = str(error)
+
+    async def change(self, **fields: Any) -> GroupSpec:
+        group = await self.read()
+        changed = replace(group.spec, **fields)
+        check_group(changed)
+        if changed != group.spec:
+            latest = max(group.members, key=lambda member: member.stated_at)
+            fact = GroupChanged(group=changed, at=latest.stated_at + 1)
+            await write_fact(self.fleet, latest.job_id, fact, uuid.uuid4().hex)
+        return changed
+
+    async def add_rule(self, text: str) -> None:
+        """Give a rule to the jobs at work, and to all that are admitted later."""
+        rules = (await self.read()).spec.rules
+        await self.change(rules=tuple(dict.fromkeys((*rules, text))))
+        # A waiting job is included, since its admission may be on its way with the earlier rules.
+        for member in (await self.read()).members:
+            if member.status is JobStatus.RUNNING:
+                try:
+                    await send_command(
+                        self.fleet, RuleCommand(job_id=member.job_id, text=text, by=user_name())
+                    )
+                except BadInput as error:
+                    self.problems[member.target] = f"it has not got the rule: {error}"
+
+    async def approve(self) -> None:
+        group = await self.read()
+        waiting = [member for member in group.members if member.is_waiting]
+        if not (group.spec.pilot and waiting):
+            raise BadInput("GROUP", "no target waits for a pilot", f"See: convoy status {self._name}")
+        if group.pilot:
+            await approve_pilot(self.fleet, waiting[-1].job_id)
+
+    async def cancel(self, reason: str) -> None:
+        """Cancel the open jobs: the waiting ones first, or they would take the places of the others."""
+        for member in sorted((await self.read()).members, key=lambda member: member.is_working):
+            if not member.status.ended:
+                await cancel(self.fleet, member.job_id, user_name(), reason)
+
+    async def plan_retries(self, ended_pulls: Container[str]) -> list[JobSpec]:
+        jobs = (target.current for target in await self._resting(ended_pulls))
+        unfinished = [job for job in jobs if job.status is not JobStatus.SUCCEEDED]
+        return await self._successors(unfinished, lambda job_id: retry(self.fleet, job_id))
+
+    async def plan_updates(self, ended_pulls: Container[str]) -> list[JobSpec]:
+        async def plan(job_id: str) -> Continuation:
+            return await update(self.fleet, await find_job(self._jobs, job_id))
+
+        jobs = (target.current for target in await self._resting(ended_pulls))
+        return await self._successors([job for job in jobs if job.branch], plan)
+
+    async def open_specs(self) -> list[JobSpec]:
+        members = (await self.read()).members
+        specs = [await self._jobs.spec(member.job_id) for member in members if not member.status.ended]
+        return [spec for spec in specs if spec]
+
+    async def _resting(self, ended_pulls: Container[str]) -> list[GroupTarget]:
+        """Return the targets without an open job, unless their pull request is merged or closed."""
+        targets = (target for target in (await self.read()).targets.values() if target.current.status.ended)
+        return [target for target in targets if not (target.pull and target.pull.url in ended_pulls)]
+
+    async def _successors(
+        self, jobs: Sequence[GroupMember], plan: Callable[[str], Awaitable[Continuation]]
+    ) -> list[JobSpec]:
+        successors = []
+        for job in jobs:
+            try:
+                if successor := (await plan(job.job_id)).successor:
+                    successors.append(successor)
+            except (BadInput, Unavailable) as error:
+                self.problems[job.target] = str(error)
+        return successors
+
+
+def _key_of(spec: JobSpec) -> str:
+    return f"group-{spec.workspace}"
+
+
+def _is_false_start(target: GroupTarget) -> bool:
+    return target.current.status is JobStatus.FAILED and not target.has_work
+
+
+def _is_lacking(group: JobGroup, spec: JobSpec) -> bool:
+    """Return whether a target is new, or has other settings than those with which it could not start."""
+    if (target := group.targets.get(target_of(spec))) is None:
+        return True
+    job_id = ids.job_id(_key_of(spec).encode(), 0, 0)
+    return _is_false_start(target) and all(job.job_id != job_id for job in target.jobs)

@@ -1,0 +1,31 @@
+"""Validates a job's group."""
+
+from collections.abc import Iterator
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.group import NAME
+from codeconvoy.schemas.job.rules import check_rules
+from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.messages import new_rule
+
+_MAX_NUMBER = 1_000_000
+
+
+def group_problems(group: GroupSpec) -> Iterator[BadInput]:
+    if not NAME.fullmatch(group.name):
+        remedy = "Use up to 40 letters, digits, - and _, and not only 0-9 and a-f, as a job's id does"
+        yield BadInput("group.name", f"{group.name[:100]!r} is not a group's name", remedy)
+    for name, least in (("usd", 0), ("max_targets", 1), ("max_pull_requests", 0), ("pilot", 0)):
+        if not least <= (value := getattr(group, name)) <= _MAX_NUMBER:
+            yield BadInput(f"group.{name}", f"{value} is out of range", f"Use {least} to {_MAX_NUMBER:,}")
+    if any(not rule.strip() or "\0" in rule for rule in group.rules):
+        yield BadInput("group.rules", "a rule is empty, or has a NUL character", "Correct it")
+    try:
+        check_rules(map(new_rule, group.rules))
+    except BadInput as error:
+        yield BadInput("group.rules", error.reason, error.remedy)
+
+
+def check_group(group: GroupSpec) -> None:
+    for problem in group_problems(group):
+        raise problem

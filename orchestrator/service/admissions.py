@@ -1,0 +1,117 @@
+"""Admits the waiting jobs of groups. It runs in the git workers, since only they have the forge's token.
+
+A decision is made under a lock, and from an index that has reached the end of the log. So it includes all
+earlier ones, whichever worker has made them. Nothing is remembered: an admission that is lost is made again.
+"""
+
+import asyncio
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cached_property
+
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.pull_states import PullStates
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BusError, Unavailable
+from codeconvoy.schemas.job.group import Limit, MemberPull, plan_turns
+from codeconvoy.schemas.job_facts import JobAdmitted, JobFact
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
+
+SOURCE = "admissions"
+BUSY_SECONDS = 0.3
+IDLE_SECONDS = 2.0
+LOCK_SECONDS = 30.0
+
+logger = logging.getLogger(__name__)
+
+
+class Admissions:
+    """One git worker's part in the limits of groups."""
+
+    def __init__(self, fleet: Fleet, pulls: PullStates) -> None:
+        self._fleet = fleet
+        self._pulls = pulls
+        self._awaited: list[MemberPull] = []
+        """The pull requests of the groups that have reached their limit."""
+
+    @cached_property
+    def _jobs(self) -> Jobs:
+        return self._fleet.jobs()
+
+    @cached_property
+    def _producer(self) -> Producer:
+        return self._fleet.bus.producer(SOURCE)
+
+    @cached_property
+    def _ends(self) -> LogEnds:
+        return LogEnds(self._fleet.bus.reader(), self._fleet.topics.jobs, self._fleet.topics.partitions)
+
+    async def run(self) -> None:
+        """Run until cancelled. A slow forge delays no other group."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._follow_pulls())
+            while True:
+                is_busy = False
+                with _surviving_outages(logging.DEBUG):  # the worker's engine reports these
+                    is_busy = await self.update()
+                await asyncio.sleep(BUSY_SECONDS if is_busy else IDLE_SECONDS)
+
+    async def _follow_pulls(self) -> None:
+        while True:
+            reported = self._pulls.problem
+            await self._pulls.refresh(self._awaited)
+            if self._pulls.problem != reported:
+                logger.warning("counting a pull request as open: %s", self._pulls.problem)
+            await asyncio.sleep(IDLE_SECONDS)
+
+    async def update(self) -> bool:
+        """Admit the jobs that have room. Return whether others may get room at any moment."""
+        is_busy = False
+        awaited = []
+        for owner, name in await self._jobs.waiting_groups():
+            if (group := await self._jobs.group(owner, name)) is None:
+                continue
+            limits = set(plan_turns(group, self._pulls.ended).values())
+            if Limit.PULL_REQUESTS in limits:
+                awaited += group.pulls
+            if None in limits:
+                with _surviving_outages(logging.WARNING):
+                    await self._admit(owner, name)
+            is_busy = is_busy or None in limits or any(member.is_working for member in group.members)
+        self._awaited = awaited
+        return is_busy
+
+    async def _admit(self, owner: str, name: str) -> None:
+        key = f"{{{self._fleet.redis_prefix}:admission}}:{name}:{owner}"
+        lock = self._fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
+        if not await lock.acquire(blocking=False):
+            return
+        try:
+            if group := await self._jobs.group(owner, name, await self._ends.of_all()):
+                admitted = JobAdmitted(usd=group.spec.usd, rules=group.spec.rules)
+                turns = plan_turns(group, self._pulls.ended)
+                await lock.reacquire()  # raises if the lock has expired, or was lost with Redis
+                await self._producer.write(
+                    [self._outgoing(job_id, admitted) for job_id, limit in turns.items() if limit is None]
+                )
+        finally:
+            await lock.release()
+
+    def _outgoing(self, job_id: str, admitted: JobAdmitted) -> Outgoing:
+        fleet = self._fleet
+        fact_id = ids.derived("admitted", job_id)
+        fact = JobFact(fact_id=fact_id, job_id=job_id, timestamp=fleet.now(), source=SOURCE, payload=admitted)
+        return Outgoing(fleet.topics.jobs, job_id, fleet.codec.encode(fact))
+
+
+@contextmanager
+def _surviving_outages(level: int) -> Iterator[None]:
+    try:
+        yield
+    except (Unavailable, BusError, RedisError, OSError) as error:
+        logger.log(level, "admitting the jobs of groups later: %s", error)

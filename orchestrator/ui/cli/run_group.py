@@ -1,0 +1,135 @@
+"""`convoy run --each`: one goal for many targets."""
+
+import os
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict, replace
+from functools import cache, partial
+from typing import Any
+
+import typer
+
+from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
+from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, list_targets, try_target
+from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, server_lines
+from codeconvoy.orchestrator.job_file.group_checks import group_problems
+from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout, terminal_control
+from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
+from codeconvoy.orchestrator.ui.cli.group_names import own_name
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
+from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned, count_cell
+from codeconvoy.orchestrator.views.group import UNUSABLE, short_names
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.named_checks import shell_line
+
+_OPTIONS = {
+    "name": "name",
+    "usd": "budget",
+    "pilot": "pilot",
+    "max_targets": "max_targets",
+    "max_pull_requests": "max_prs",
+}
+"""The option for each field of a group."""
+
+
+def run_group(arguments: Sequence[str], options: RunOptions) -> None:
+    limits = _limits_of(options)
+    group = GroupSpec(**limits)
+    goal = _goal_in(arguments)
+    owner = options.owner or own_name()
+    # Each target has the same warnings. And a question would hold a place while nobody sees it.
+    control = replace(terminal_control(cache(print_note)), is_watched=False)
+    targets = list_targets(arguments[:-1], print_note)
+    print_note(f"Reading {counted(len(targets), 'target')}…")
+    for_each = replace(options, owner=owner, budget=None, pilot=None).for_client()
+    jobs, problems = TargetPlanner(control, group, goal, for_each, options.is_dry_run).plan(targets)
+    if options.is_dry_run:
+        _show_trials(jobs, problems, group, options.output)
+        return
+    commands = GroupCommands(owner, group.name, options.output)
+    commands.problems |= problems
+
+    async def begin(steering: GroupSteering) -> None:
+        specs = await steering.join(jobs, limits)
+        for spec in specs:
+            async for line in server_lines(steering.fleet, spec, is_own_fleet=kind is not FleetKind.STANDING):
+                control.on_note(line)
+        await steering.submit(specs)
+        if await steering.find() is None:
+            raise _none_usable(steering.problems)
+
+    if not jobs:
+        raise _none_usable(problems)
+    with commands.workers_for([job.spec for job in jobs.values()]) as kind:
+        commands.steer(begin)
+        if options.is_detached:
+            commands.detach(kind)
+        else:
+            commands.watch(kind)
+
+
+def _none_usable(problems: Mapping[str, str]) -> BadInput:
+    target, reason = next(iter(problems.items()))
+    return BadInput("--each", f"no target is usable. {target}: {reason}", "--dry-run lists all of them")
+
+
+def _limits_of(options: RunOptions) -> dict[str, Any]:
+    """Return the fields of the group that the command names. An existing group keeps the others."""
+    if options.name is None:
+        raise BadInput("--name", "it is missing", "Name the group, for example: --name httpx")
+    for option in ("workspace", "issue", "include_uncommitted"):
+        if getattr(options, option):
+            raise BadInput(_flag(option), "it is for one repository", "Leave it out, or --each")
+    values = {field: getattr(options, option) for field, option in _OPTIONS.items()}
+    limits = {field: value for field, value in values.items() if value is not None}
+    for problem in group_problems(GroupSpec(**limits)):
+        raise BadInput(_flag(_OPTIONS[problem.field.removeprefix("group.")]), problem.reason, problem.remedy)
+    return limits
+
+
+def _flag(option: str) -> str:
+    return f"--{option.replace('_', '-')}"
+
+
+def _goal_in(arguments: Sequence[str]) -> str:
+    """Return the last argument. A single word is a target, or the end of a goal without quotes."""
+    check_goal_texts(arguments[-1:])
+    if not arguments or len(arguments[-1].split()) == 1 or os.path.exists(arguments[-1]):
+        remedy = (
+            'End with a goal of several words, in quotes: convoy run --each shop-* --name httpx "Use httpx"'
+        )
+        raise BadInput("GOAL", "the last argument is not a goal", remedy)
+    return arguments[-1]
+
+
+def _show_trials(
+    jobs: Mapping[str, Preview], problems: Mapping[str, str], group: GroupSpec, output: Output
+) -> None:
+    print_note("Running their commands in the sandbox…")
+    trials = {target: TargetTrial(UNUSABLE, reason=reason) for target, reason in problems.items()}
+    with ThreadPoolExecutor(group.max_targets) as pool:
+        trials.update(zip(jobs, pool.map(partial(try_target, load_settings()), jobs.values()), strict=True))
+    trials = dict(sorted(trials.items()))
+    names = short_names(trials)
+    checks = {target: shell_line(jobs[target].spec.check) if target in jobs else "" for target in trials}
+    if output is Output.JSON:
+        listed = [
+            {"target": target, "name": names[target], "check": checks[target], **asdict(trial)}
+            for target, trial in trials.items()
+        ]
+        print_json({"group": group.name, "targets": listed})
+    else:
+        rows = [
+            (names[target], trial.state, count_cell(trial.problems), checks[target])
+            for target, trial in trials.items()
+        ]
+        causes = [(f"{names[target]}:", trial.reason) for target, trial in trials.items() if trial.reason]
+        lines = (*aligned([("target", "state", "problems", "check"), *rows]), *aligned(causes))
+        stdout().print("\n".join((*lines, "Nothing was submitted.")), soft_wrap=True)
+    if any(trial.reason for trial in trials.values()):
+        raise typer.Exit(1)

@@ -1,0 +1,43 @@
+"""The table of a group's targets."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.views.group import GroupView, TargetRow
+from codeconvoy.schemas.budget import dollars
+
+
+def group_lines(view: GroupView) -> Iterator[str]:
+    rows = (
+        (
+            row.name,
+            row.job_id[:SHORT_ID],
+            row.state,
+            count_cell(row.problems),
+            dollars(row.spent_usd),
+            result_cell(row),
+        )
+        for row in view.targets
+    )
+    yield from aligned([("target", "job", "state", "left", "cost", "result"), *rows])
+    yield f"{view.group}: {view.summary}"
+    if view.warning:
+        yield plain(f"Warning: {view.warning}")
+    if view.next:
+        yield f"Read a diff: convoy diff JOB. Next: {view.next}"
+
+
+def count_cell(problems: int | None) -> str:
+    return "-" if problems is None else f"{problems:,}"
+
+
+def result_cell(row: TargetRow) -> str:
+    return " ".join(f"{row.pull_request or row.branch} {row.reason}".split())
+
+
+def aligned(rows: Iterable[Sequence[str]]) -> Iterator[str]:
+    """Yield a line for each row. Nothing is cut off, since the last cell is a link or a cause."""
+    cells = [[plain(" ".join(cell.split())) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    for row in cells:
+        yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()

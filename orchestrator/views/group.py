@@ -1,0 +1,127 @@
+"""The table of a group, for the terminal, JSON and the board."""
+
+import os
+from collections import Counter
+from collections.abc import Collection, Mapping
+
+import msgspec
+
+from codeconvoy.orchestrator.views.pull_states import PullStates
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.job.group import GroupTarget, JobGroup, Limit, plan_turns
+from codeconvoy.schemas.job_facts import JobStatus
+
+UNUSABLE = "unusable"
+_FINISHED = ("clean", "ready", "open", "merged", "closed", "published")
+_AWAITED = {
+    None: "a git worker",
+    Limit.TARGETS: "its turn",
+    Limit.PILOT: "the pilot's approval",
+    Limit.PULL_REQUESTS: "fewer open pull requests",
+    Limit.BUDGET: "room in the budget",
+}
+
+
+class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
+    """One target. The fields are the keys of its JSON."""
+
+    target: str
+    name: str
+    state: str
+    reason: str = ""
+    job_id: str = ""
+    problems: int | None = None
+    spent_usd: float = 0.0
+    branch: str = ""
+    pull_request: str = ""
+
+
+class GroupView(msgspec.Struct, frozen=True, kw_only=True):
+    """A group. The fields are the keys of its JSON."""
+
+    group: str
+    owner: str
+    spent_usd: float
+    budget_usd: float
+    is_working: bool
+    """A target works or is about to. Otherwise nothing happens until a person acts."""
+    next: str
+    warning: str
+    targets: list[TargetRow]
+
+    @property
+    def is_finished(self) -> bool:
+        return all(row.state in _FINISHED for row in self.targets)
+
+    @property
+    def summary(self) -> str:
+        counts = ", ".join(f"{n} {state}" for state, n in Counter(row.state for row in self.targets).items())
+        budget = f" of {dollars(self.budget_usd)}" if self.budget_usd else ""
+        return f"{counts}; {dollars(self.spent_usd)}{budget} spent"
+
+
+def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] | None = None) -> GroupView:
+    """Return a group's table. `unusable` has the reasons why a command could start no job for a target."""
+    turns = plan_turns(group, pulls.ended)
+    unusable = unusable or {}
+    names = short_names({*group.targets, *unusable})
+    rows = {
+        target: TargetRow(target=target, name=names[target], state=UNUSABLE, reason=reason)
+        for target, reason in unusable.items()
+    }
+    for name, target in group.targets.items():
+        state, reason = _state_of(target, turns, pulls)
+        rows[name] = TargetRow(
+            target=name,
+            name=names[name],
+            state=state,
+            reason=unusable.get(name, reason),
+            job_id=target.current.job_id,
+            problems=next((job.problems for job in reversed(target.jobs) if job.problems is not None), None),
+            spent_usd=target.usd,
+            branch=next((job.branch for job in reversed(target.jobs) if job.branch), ""),
+            pull_request=target.pull.url if target.pull else "",
+        )
+    is_working = None in turns.values() or any(member.is_working for member in group.members)
+    return GroupView(
+        group=group.spec.name,
+        owner=group.owner,
+        spent_usd=group.ledger.total.usd,
+        budget_usd=group.spec.usd,
+        is_working=is_working,
+        next="" if is_working else _next_command(group.spec.name, turns.values(), rows.values()),
+        warning=pulls.problem,
+        targets=[rows[name] for name in sorted(rows)],
+    )
+
+
+def short_names(targets: Collection[str]) -> dict[str, str]:
+    """Return each target without the folders that it shares with the others of its kind: paths or URLs."""
+    names = {}
+    for is_path in (True, False):
+        alike = [target for target in targets if target.startswith("/") is is_path]
+        start = os.path.commonprefix(alike).rfind("/") + 1
+        names |= {target: target[start:] for target in alike}
+    return names
+
+
+def _state_of(target: GroupTarget, turns: Mapping[str, Limit | None], pulls: PullStates) -> tuple[str, str]:
+    job = target.current
+    if job.is_waiting:
+        return "waiting", f"for {_AWAITED[turns[job.job_id]]}"
+    if job.is_working:
+        return "working", ""
+    if target.pull and (job.status is JobStatus.SUCCEEDED or target.pull.url in pulls.ended):
+        return str(pulls.known.get(target.pull.url, "published")), ""
+    if job.status is not JobStatus.SUCCEEDED:
+        return str(job.status), job.reason
+    return ("ready" if any(member.has_changes for member in target.jobs) else "clean"), ""
+
+
+def _next_command(name: str, limits: Collection[Limit | None], rows: Collection[TargetRow]) -> str:
+    if Limit.PILOT in limits:
+        return f"convoy approve {name}"
+    if Limit.BUDGET in limits:
+        return f"convoy retry {name} --budget DOLLARS"
+    has_failed = any(row.state not in (*_FINISHED, "waiting", UNUSABLE) for row in rows)
+    return f"convoy retry {name}" if has_failed else ""

@@ -1,0 +1,158 @@
+"""One change in many repositories, on a real Gitea. Fresh clones and the model server's bill are the judges."""
+
+import json
+import os
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from tests.support.agents.coding_agents import installed_agents
+from tests.support.models.agent_model import perform
+from tests.support.models.billing_model import BillingModel
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import KEY
+from tests.support.processes.fleets import CORE, JOB_SECONDS, ProcessFleet, unique_prefix, until
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.gitea import gitea
+from tests.support.servers.services import erase_prefix
+
+pytestmark = [pytest.mark.agents, pytest.mark.gitea, pytest.mark.node]
+
+EDIT = "sed -i s/legacy/modern/g app.*"
+CHANGE = ("--until", "git grep -n legacy", "Use the modern name")
+LANGUAGES = (
+    ("app.py", "legacy = 1\nassert legacy == 1\n", "python3 app.py"),
+    ("app.js", "const legacy = 1;\nprocess.exit(legacy - 1);\n", "node app.js"),
+    ("app.sh", "legacy=1\ntest $legacy = 1\n", "sh app.sh"),
+)
+STRAYING = f"""told=$(cat); {EDIT}
+case "$told" in *"Sign it"*) echo '# signed' >> app.sh ;; esac
+if [ -e ../stray ]; then rm ../stray; else echo 1 > ../stray; fi"""
+"""An agent that writes outside its folder, until that is sent back."""
+ROLES = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = {json.dumps(["sh", "-c", STRAYING])}\n'
+
+
+@pytest.fixture(scope="module")
+def world(kafka, redis_server, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("fleet")
+    prefix = unique_prefix()
+    bill = BillingModel(lambda asked: perform(asked, f"RUN {EDIT}"))
+    with gitea() as admin, ModelServer(model=bill, key=KEY) as server:
+        (directory / "gitconfig").write_text(f"[credential]\nhelper = store --file {directory}/credentials\n")
+        (directory / "credentials").write_text(admin.url.replace("//", f"//root:{admin.token}@") + "\n")
+        environment = {
+            "PATH": f"{installed_agents()}:{os.environ['PATH']}",
+            "ANTHROPIC_BASE_URL": server.url,
+            "ANTHROPIC_AUTH_TOKEN": KEY,
+            "GITEA_INSTANCE_URL": admin.url,
+            "GITEA_TOKEN": admin.token,
+            "GIT_CONFIG_GLOBAL": str(directory / "gitconfig"),
+            "no_proxy": "127.0.0.1",
+        }
+        with ProcessFleet(
+            kafka, redis_server, prefix, directory, roles=ROLES, environment=environment
+        ) as fleet:
+            fleet.share(*CORE, "claude-code", "script")
+            yield SimpleNamespace(fleet=fleet, admin=admin, server=server, bill=bill)
+    erase_prefix(redis_server, prefix)
+
+
+def hosted(admin, clone, files):
+    admin("POST", "/user/repos", name=clone.name, default_branch="main")
+    repository(clone, {path: text.encode() for path, text in files.items()})
+    git(clone, "push", "--quiet", admin.git_url(f"root/{clone.name}"), "main")
+    url = f"{admin.url}/root/{clone.name}.git"
+    git(clone, "remote", "add", "origin", url)
+    return url
+
+
+def states(table):
+    return [row["state"] for row in sorted(table["targets"], key=lambda row: row["name"])]
+
+
+def test_twelve_repositories_get_nine_pull_requests_although_the_command_is_killed(world, tmp_path):
+    fleet = world.fleet
+    targets = []
+    for number in range(12):
+        path, text, check = LANGUAGES[number % 3]
+        files = {path: text, "convoy.toml": f'check = "{check}"\n'}
+        if number < 2:
+            files[path] = text.replace("legacy", "modern")
+        if number == 2:
+            files[path] += "exit 1\n"
+        if number == 4:
+            files = {path: text, "package.json": json.dumps({"scripts": {"test": check}})}
+        clone = tmp_path / f"shop-{number:02}"
+        url = hosted(world.admin, clone, files)
+        targets.append(url if number % 2 else clone.name)
+    (tmp_path / "targets").write_text("\n".join(targets))
+    limits = ("--name", "modern", "--budget", "20", "--agent", "claude-code", "--pr")
+    command = ("run", "--each", f"@{tmp_path}/targets", *limits, "-o", "json", *CHANGE)
+
+    first = fleet.begin(*command)
+    until(lambda: world.server.asked, fleet.logs, JOB_SECONDS)
+    first.kill()
+    until(lambda: len(world.bill.contexts) > 2, "the fleet goes on alone", JOB_SECONDS)
+    repeated = fleet.convoy(*command)
+
+    table = repeated.json()
+    assert states(table) == ["clean", "clean", "failed", *["open"] * 9], table
+    assert repeated.status == 1
+    (red,) = (line for line in fleet.convoy("status", "modern").good().out.splitlines() if "shop-02" in line)
+    assert "the check fails already" in red
+    assert len(fleet.ask(lambda connected: connected.jobs().summaries())) == 12
+    assert len(world.bill.contexts) == 9
+    assert world.bill.usd <= 20
+    assert world.bill.find_faults(table["spent_usd"]) == []
+    for number in range(12):
+        name = f"shop-{number:02}"
+        assert git(tmp_path / name, "status", "--porcelain", "--ignored") == ""
+        pulls = world.admin("GET", f"/repos/root/{name}/pulls?state=all")
+        assert len(pulls) == (0 if number < 3 else 1)
+        for pull in pulls:
+            fresh = tmp_path / f"fresh-{name}"
+            git(
+                tmp_path, "clone", "-qb", pull["head"]["ref"], world.admin.git_url(f"root/{name}"), fresh.name
+            )
+            path, text, check = LANGUAGES[number % 3]
+            assert (fresh / path).read_text() == text.replace("legacy", "modern")
+            subprocess.run(check, shell=True, cwd=fresh, check=True)
+
+
+def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world, tmp_path):
+    def table(*arguments):
+        done = world.fleet.convoy(*arguments, "-o", "json")
+        assert done.out, done.err
+        return done.json()
+
+    path, text, check = LANGUAGES[2]
+    clone = tmp_path / "mono"
+    hosted(world.admin, clone, {f"{folder}/{path}": text for folder in "ab"})
+    options = ("--name", "folders", "--agent", "script", "--check", check, "--pr", "--pilot", "1")
+    command = ("run", "--each", *(str(clone / folder) for folder in "abc"), *options, *CHANGE)
+    tried = table(*command, "--dry-run")
+    assert states(tried) == ["ready", "ready", "unusable"], tried
+    assert [row["problems"] for row in tried["targets"]] == [2, 2, None]
+
+    pilot = table(*command, "--max-prs", "1")
+    assert states(pilot) == ["open", "waiting", "unusable"], pilot
+    assert pilot["next"] == "convoy approve folders"
+    assert "another goal" in world.fleet.convoy(*command[:-1], "Do another thing").err
+    assert "no group" in world.fleet.convoy("status", "folders", CONVOY_OWNER="another").err
+    table("tell", "folders", "Sign it")
+    assert table("approve", "folders")["targets"][1]["reason"] == "for fewer open pull requests"
+    assert states(table("cancel", "folders")) == ["open", "cancelled"]
+    world.admin("PATCH", "/repos/root/mono/pulls/1", state="closed")
+    ended = table("retry", "folders")
+    assert states(ended) == ["closed", "open"], ended
+    first, second = (row["branch"] for row in ended["targets"])
+    assert git(clone, "diff", "--name-only", "main", first).split() == ["a/app.sh"]
+    assert git(clone, "diff", "--name-only", "main", second).split() == ["b/app.sh"]
+    assert "# signed" in git(clone, "show", f"{second}:b/app.sh")
+
+    commit(clone, {"later": b"news"})
+    git(clone, "push", "--quiet", world.admin.git_url("root/mono"), "main")
+    assert states(table("update", "folders")) == ["closed", "open"]
+    assert git(clone, "show", f"{second}:later") == "news"
+    assert "pulls/2 is open; no new feedback" in world.fleet.convoy("pr", "fix", "folders").good().out

@@ -42,6 +42,7 @@ nav:
           - guides/team.md
           - guides/worktrees.md
           - guides/campaigns.md
+          - guides/groups.md
           - guides/gate.md
           - guides/weakened-tests.md
           - guides/conflicts.md

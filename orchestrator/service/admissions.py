@@ -15,7 +15,7 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import BusError, Unavailable
+from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.group import Limit, MemberPull, plan_turns
 from codeconvoy.schemas.job_facts import JobAdmitted, JobFact
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
@@ -113,5 +113,5 @@ class Admissions:
 def _surviving_outages(level: int) -> Iterator[None]:
     try:
         yield
-    except (Unavailable, BusError, RedisError, OSError) as error:
+    except (ConvoyError, RedisError, OSError) as error:
         logger.log(level, "admitting the jobs of groups later: %s", error)

@@ -100,7 +100,7 @@ def short_names(targets: Collection[str]) -> dict[str, str]:
     names = {}
     for is_path in (True, False):
         alike = [target for target in targets if target.startswith("/") is is_path]
-        start = os.path.commonprefix(alike).rfind("/") + 1
+        start = os.path.commonprefix(alike).rfind("/") + 1  # noqa: RUF071 - commonpath would alter URLs
         names |= {target: target[start:] for target in alike}
     return names
 

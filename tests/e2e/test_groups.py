@@ -1,10 +1,12 @@
-"""One change in many repositories, on a real Gitea. Fresh clones and the model server's bill are the judges."""
+"""One change in many repositories, on a real Gitea. Fresh clones and the model server's bill judge it."""
 
 import json
 import os
+import re
 import subprocess
 from types import SimpleNamespace
 
+import httpx2
 import pytest
 
 from tests.support.agents.coding_agents import installed_agents
@@ -12,6 +14,7 @@ from tests.support.models.agent_model import perform
 from tests.support.models.billing_model import BillingModel
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.agent_jobs import KEY
+from tests.support.processes.browser import printed_link
 from tests.support.processes.fleets import CORE, JOB_SECONDS, ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.gitea import gitea
@@ -30,7 +33,8 @@ STRAYING = f"""told=$(cat); {EDIT}
 case "$told" in *"Sign it"*) echo '# signed' >> app.sh ;; esac
 if [ -e ../stray ]; then rm ../stray; else echo 1 > ../stray; fi"""
 """An agent that writes outside its folder, until that is sent back."""
-ROLES = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = {json.dumps(["sh", "-c", STRAYING])}\n'
+ARGV = json.dumps(["sh", "-c", STRAYING])
+ROLES = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = {ARGV}\n'
 
 
 @pytest.fixture(scope="module")
@@ -150,6 +154,15 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
     assert git(clone, "diff", "--name-only", "main", first).split() == ["a/app.sh"]
     assert git(clone, "diff", "--name-only", "main", second).split() == ["b/app.sh"]
     assert "# signed" in git(clone, "show", f"{second}:b/app.sh")
+
+    board = world.fleet.begin("board")
+    with httpx2.Client(follow_redirects=True, trust_env=False, timeout=JOB_SECONDS) as browser:
+        overview = browser.get(printed_link(board))
+        (link,) = re.findall(r'href="([^"]+/group)">folders<', overview.text)
+        until(
+            lambda: "1 closed, 1 open" in browser.get(overview.url.join(link)).raise_for_status().text, link
+        )
+    board.kill()
 
     commit(clone, {"later": b"news"})
     git(clone, "push", "--quiet", world.admin.git_url("root/mono"), "main")

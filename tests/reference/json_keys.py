@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
 from codeconvoy.orchestrator.admin.operations import doctor_findings, rebuild, rights
 from codeconvoy.orchestrator.views import campaign, decisions, goals, waiting
 from codeconvoy.orchestrator.views.conflict_sides import Side
+from codeconvoy.orchestrator.views.group import GroupView, TargetRow
 from codeconvoy.schemas import (
     dead_letters,
     events,
@@ -1079,6 +1080,51 @@ class Erasure(Shape):
     left: list[str] = "A line for each place in which data remains."
 
 
+class Group(Shape, source=GroupView):
+    """A [group](../guides/groups.md) of jobs."""
+
+    group = "The group's name."
+    owner = "The owner of its jobs."
+    spent_usd = "The cost of all its jobs."
+    budget_usd = "Its budget; 0: none."
+    is_working = "Whether a target works or is about to. Otherwise nothing happens until a person acts."
+    next = "The command that continues the group, if there is one."
+    warning = "Why the state of a pull request could not be read."
+    targets = "A row for each target."
+
+
+class GroupTarget(Shape, source=TargetRow):
+    """A repository or folder of a group."""
+
+    target = "Its path or URL."
+    name = "The part of that which differs from the other targets."
+    state = "One of the [states of a target](../guides/groups.md#the-table)."
+    reason = "What it waits for, or why it has not succeeded."
+    job_id = "Its current job; empty if it has none."
+    problems = "The number that the finder lists; null if that has not run."
+    spent_usd = "The cost of its jobs."
+    branch = "The branch with its changes, if any."
+    pull_request = "The URL of its pull request, if any."
+
+
+class TriedTarget(Shape):
+    """A target in a dry run."""
+
+    target: str = "Its path or URL."
+    name: str = "The part of that which differs from the other targets."
+    check: str = "Its check."
+    state: Literal["ready", "clean", "red", "unusable"] = "Agents would work only if it is `ready`."
+    problems: int | None = "The number that the finder lists; null if that has not run."
+    reason: str = "Why it is red or unusable."
+
+
+class GroupPreview(Shape):
+    """The dry run of a group."""
+
+    group: str = "The group's name."
+    targets: list[TriedTarget] = "A row for each target."
+
+
 OUTPUTS = (
     (("run", "watch"), "a line for each update", WatchedJob),
     (("retry", "update", "tell", "answer", "plan", "pr fix"), "while it follows a job", WatchedJob),
@@ -1089,6 +1135,8 @@ OUTPUTS = (
     (("run", "submit"), "with `--dry-run`, for a campaign", CampaignPreview),
     (("plan",), "as its last line", SavedPlan),
     (("status",), "", FleetStatus),
+    (("run", "status", "tell", "approve", "retry", "update", "cancel", "pr fix"), "for a group", Group),
+    (("run",), "with `--each --dry-run`", GroupPreview),
     (("jobs",), "", list[ListedJob]),
     (("retry", "tell", "answer"), "if a running job takes the request", Recipient),
     (("cancel",), "for a task", StoppedTask),

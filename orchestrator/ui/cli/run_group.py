@@ -1,6 +1,7 @@
 """`convoy run --each`: one goal for many targets."""
 
 import os
+import re
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, replace
@@ -99,7 +100,7 @@ def _flag(option: str) -> str:
 def _goal_in(arguments: Sequence[str]) -> str:
     """Return the last argument. A single word is a target, or the end of a goal without quotes."""
     check_goal_texts(arguments[-1:])
-    if not arguments or len(arguments[-1].split()) == 1 or os.path.exists(arguments[-1]):
+    if not arguments or re.fullmatch("[!-~]+", arguments[-1]) or os.path.exists(arguments[-1]):
         remedy = (
             'End with a goal of several words, in quotes: convoy run --each shop-* --name httpx "Use httpx"'
         )

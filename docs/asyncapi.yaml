@@ -725,6 +725,40 @@ components:
       - labels
       - timestamp
       - goals
+    GroupSpec:
+      title: GroupSpec
+      description: 'A group: the jobs of one owner that share a name and its limits. The latest limits apply to
+        all.'
+      type: object
+      properties:
+        name:
+          type: string
+        usd:
+          description: 'The budget of all its jobs together; 0: the one that the group has, if any.'
+          type: number
+          default: 0.0
+        max_targets:
+          description: The most jobs that work at once.
+          type: integer
+          default: 4
+        max_pull_requests:
+          description: 'The most pull requests that are open at once; 0: no limit.'
+          type: integer
+          default: 25
+        pilot:
+          description: 'The number of targets after which the others wait for a person''s approval; 0: they don''t
+            wait.'
+          type: integer
+          default: 0
+        rules:
+          description: Rules for the agents of all jobs that start from now on.
+          type: array
+          items:
+            type: string
+          default: []
+      required:
+      - name
+      additionalProperties: false
     HumanSpec:
       title: HumanSpec
       description: How long a conflict waits for a person, and the strategy that applies if nobody answers.
@@ -1113,6 +1147,12 @@ components:
           description: A client has filled in `owner`. The job may continue a result from before jobs had owners.
           type: boolean
           default: false
+        group:
+          description: The job waits for its turn in this group, and its coding agents write only in `directory`.
+          anyOf:
+          - $ref: '#/components/schemas/GroupSpec'
+          - type: 'null'
+          default: null
       required:
       - repository
       additionalProperties: false

@@ -97,7 +97,7 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
 
 def short_names(targets: Collection[str]) -> dict[str, str]:
     """Return each target without the folders that it shares with the others of its kind: paths or URLs."""
-    names = {}
+    names: dict[str, str] = {}
     for is_path in (True, False):
         alike = [target for target in targets if target.startswith("/") is is_path]
         start = os.path.commonprefix(alike).rfind("/") + 1  # noqa: RUF071 - commonpath would alter URLs

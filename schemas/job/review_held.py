@@ -15,6 +15,7 @@ from typing_extensions import override
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.globs import from_top
 from codeconvoy.schemas.job.earlier_votes import with_votes
 from codeconvoy.schemas.job.escalation import escalate
 from codeconvoy.schemas.job.parts import Acceptance
@@ -136,6 +137,8 @@ class ReviewedProposal(Subject):
         spec, self._untested = self.step.spec, self._acceptance.held
         held = replace(self._untested, proposal=tester.former.proposal)
         writes = (*spec.accept.tests, f"/{spec.test_directory}/")
+        if spec.group is not None:
+            writes = tuple(from_top(glob, spec.directory) for glob in writes)
         self._change_work(tests=AddedTests(round=self._acceptance.round, held=held, writes=writes))
         self._acceptance = self._acceptance.updated(held=held)
         return True

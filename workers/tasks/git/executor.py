@@ -16,6 +16,7 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.tasks.git.carry_change import carry_change
+from codeconvoy.workers.tasks.git.forge_pause import ForgePause
 from codeconvoy.workers.tasks.git.import_files import import_files
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git.publish_pull_request import Describe, publish_pull_request
@@ -37,10 +38,21 @@ class GitTasks(Executor):
         """`environment` names forges and holds their tokens."""
         self._access, self._jobs, self._environment = access, jobs, environment or {}
         self._describe = describe
+        self._forge_pause = ForgePause()
         self._snapshots = Snapshots(FileReader(access.workspaces, access.cache))
 
     @override
     async def execute(self, task: Task) -> ProposalPayload | None:
+        if not await self._waits_for_forge(task):
+            return await self._execute(task)
+        with self._forge_pause.obeying():
+            return await self._execute(task)
+
+    async def _waits_for_forge(self, task: Task) -> bool:
+        uses_forge = isinstance(task.work, ImportWork | PublishWork) and task.work.pull_request is not None
+        return uses_forge and bool(task.terms.group) and await self._may_wait(task)
+
+    async def _execute(self, task: Task) -> ProposalPayload | None:
         match work := task.work:
             case ImportWork():
                 return await self._with_remedy(
@@ -60,7 +72,13 @@ class GitTasks(Executor):
             return None
         if work.pull_request is not None and not work.is_interim and self._jobs and self._describe:
             publishing = publish_pull_request(
-                self._access, self._jobs, self._describe, task, work, self._environment
+                self._access,
+                self._jobs,
+                self._describe,
+                task,
+                work,
+                self._environment,
+                raises_rate_limit=await self._waits_for_forge(task),
             )
         else:
             publishing = publish_changes(self._access, task, work)

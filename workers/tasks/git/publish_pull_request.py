@@ -22,6 +22,7 @@ from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
+from codeconvoy.workers.tasks.git.forge_pause import rate_limit_seconds
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote, link_of, open_remote
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
@@ -55,6 +56,8 @@ async def publish_pull_request(
     task: Task,
     work: PublishWork,
     environment: Mapping[str, str],
+    *,
+    raises_rate_limit: bool = False,
 ) -> Proposed:
     """Do what `publish_changes` does, and update the pull request. Its link names what has failed there."""
     wanted = work.pull_request
@@ -80,6 +83,8 @@ async def publish_pull_request(
                 await update.run(remote)
             except (BadInput, Unavailable) as error:
                 failure = error
+    if failure is not None and raises_rate_limit and rate_limit_seconds(failure):
+        raise failure
     link = update.link
     if failure is not None and published.change:
         command = f"convoy publish {task.job_id[:8]}".strip()

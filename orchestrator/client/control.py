@@ -7,7 +7,13 @@ watches it.
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, contextmanager
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    ExitStack,
+    asynccontextmanager,
+    contextmanager,
+)
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
@@ -152,6 +158,12 @@ class JobControl:
                 fleet_for_job(self.settings, roles, spec.parallel, self.on_note, lingers=self.lingers)
             )
             yield AttendedJob(kind, preview, begin)
+
+    def attend_group(self, specs: Sequence[JobSpec]) -> AbstractContextManager[FleetKind]:
+        """Provide the workers of a group's jobs until the block ends."""
+        roles = sorted({role for spec in specs for role in roles_asked(spec)})
+        agents = max((max(spec.parallel, spec.group.max_targets) for spec in specs if spec.group), default=0)
+        return fleet_for_job(self.settings, roles, agents, self.on_note, lingers=self.lingers)
 
     def _provide(self, stack: ExitStack, roles: Sequence[str]) -> None:
         """Add the workers of a result's authors, which get their goals back if those no longer fit."""

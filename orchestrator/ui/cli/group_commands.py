@@ -3,7 +3,6 @@
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractContextManager
 from typing import TypeVar
 
 import msgspec
@@ -11,8 +10,7 @@ import typer
 
 from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, fleet_for_job
-from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     print_json,
@@ -58,7 +56,10 @@ class GroupCommands:
     def approve(self, comment: str) -> None:
         if comment:
             raise BadInput("COMMENT", "a pilot takes none", f'Give a rule: convoy tell {self._name} "RULE"')
-        with stored_fleet(writes=True), self.workers_for(self.steer(GroupSteering.open_specs)) as kind:
+        with (
+            stored_fleet(writes=True),
+            self._control.attend_group(self.steer(GroupSteering.open_specs)) as kind,
+        ):
             self.steer(GroupSteering.approve)
             self.watch(kind)
 
@@ -101,17 +102,11 @@ class GroupCommands:
         with stored_fleet(writes=True):
             self.steer(self._view)
             specs = self.steer(plan)
-            with self.workers_for([*specs, *self.steer(GroupSteering.open_specs)]) as kind:
+            with self._control.attend_group([*specs, *self.steer(GroupSteering.open_specs)]) as kind:
                 if budget is not None:
                     self.steer(lambda group: group.change(usd=budget))
                 self.steer(lambda group: group.submit(specs))
                 self.watch(kind)
-
-    def workers_for(self, specs: Sequence[JobSpec]) -> AbstractContextManager[FleetKind]:
-        roles = sorted({role for spec in specs for role in roles_asked(spec)})
-        agents = max((max(spec.parallel, spec.group.max_targets) for spec in specs if spec.group), default=0)
-        control = self._control
-        return fleet_for_job(control.settings, roles, agents, print_note, lingers=control.lingers)
 
     def steer(self, work: Callable[[GroupSteering], Awaitable[T]]) -> T:
         async def run(fleet: Fleet) -> T:

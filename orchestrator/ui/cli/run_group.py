@@ -66,7 +66,7 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
 
     if not jobs:
         raise _none_usable(problems)
-    with commands.workers_for([job.spec for job in jobs.values()]) as kind:
+    with control.attend_group([job.spec for job in jobs.values()]) as kind:
         commands.steer(begin)
         if options.is_detached:
             commands.detach(kind)

@@ -5,6 +5,7 @@ delivered again finds what it has done before, and does the rest.
 """
 
 from collections.abc import Awaitable, Mapping
+from contextlib import nullcontext
 
 from typing_extensions import override
 
@@ -43,27 +44,23 @@ class GitTasks(Executor):
 
     @override
     async def execute(self, task: Task) -> ProposalPayload | None:
-        if not await self._waits_for_forge(task):
-            return await self._execute(task)
-        with self._forge_pause.obeying():
-            return await self._execute(task)
-
-    async def _waits_for_forge(self, task: Task) -> bool:
-        uses_forge = isinstance(task.work, ImportWork | PublishWork) and task.work.pull_request is not None
-        return uses_forge and bool(task.terms.group) and await self._may_wait(task)
-
-    async def _execute(self, task: Task) -> ProposalPayload | None:
         match work := task.work:
             case ImportWork():
-                return await self._with_remedy(
-                    task, import_files(self._access, task, work, self._environment)
-                )
+                with (
+                    self._forge_pause.obeying() if await self._waits_for_forge(task, work) else nullcontext()
+                ):
+                    return await self._with_remedy(
+                        task, import_files(self._access, task, work, self._environment)
+                    )
             case CarryWork():
                 return await carry_change(self._access.workspaces, self._snapshots, task, work.carried)
             case RevertWork():
                 return await self._with_remedy(task, revert(self._access, task, work))
             case PublishWork():
-                return await self._publish(task, work)
+                with (
+                    self._forge_pause.obeying() if await self._waits_for_forge(task, work) else nullcontext()
+                ):
+                    return await self._publish(task, work)
         raise AgentError(f"role git can't do {type(work).__name__}")
 
     async def _publish(self, task: Task, work: PublishWork) -> ProposalPayload | None:
@@ -78,7 +75,7 @@ class GitTasks(Executor):
                 task,
                 work,
                 self._environment,
-                raises_rate_limit=await self._waits_for_forge(task),
+                raises_rate_limit=await self._waits_for_forge(task, work),
             )
         else:
             publishing = publish_changes(self._access, task, work)
@@ -99,6 +96,9 @@ class GitTasks(Executor):
             raise BadInput(
                 "branch", used.reason, "Switch to another one, then run `convoy publish`"
             ) from used
+
+    async def _waits_for_forge(self, task: Task, work: ImportWork | PublishWork) -> bool:
+        return work.pull_request is not None and bool(task.terms.group) and await self._may_wait(task)
 
     async def _job_of(self, task: Task) -> JobState | None:
         return await self._jobs.job(task.job_id) if task.job_id and self._jobs is not None else None

@@ -150,7 +150,7 @@ def cancel_job(
 ) -> None:
     """Cancel a job, or stop one task.
 
-    A group's name stands for all its jobs.
+    With a group's name, all its jobs are cancelled.
     Changes that are ready stay in the result. A stopped task keeps its edits for `convoy retry`, and its
     job continues. The exit code is 1 if the job or task has ended in another way.
 

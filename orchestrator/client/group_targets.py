@@ -14,7 +14,12 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.commit_check import check_commit
 from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, read_defaults
-from codeconvoy.orchestrator.actions.project.detection import choose_agent, detect_defaults, files_of
+from codeconvoy.orchestrator.actions.project.detection import (
+    DEFAULT_BUDGET,
+    choose_agent,
+    detect_defaults,
+    files_of,
+)
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, Warn, read_project
 from codeconvoy.orchestrator.actions.project.local_commands import local_tree
 from codeconvoy.orchestrator.actions.project.survey import survey
@@ -25,6 +30,8 @@ from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.campaign.finder import repairs_check
 from codeconvoy.schemas.job.group import target_of
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.workers.git.source import Local, locate
@@ -126,7 +133,8 @@ class TargetPlanner:
                 return start, defaults
         files = files_of(local_tree(settings, start.repository, start.ref))
         if start.directory or not files.has(FILE_NAME):
-            return start, detect_defaults(files, start.directory, warn)
+            detected = detect_defaults(files, start.directory, warn)
+            return start, detected if self.group.usd else replace(detected, budget=DEFAULT_BUDGET)
         return start, _parse_defaults(files.read(FILE_NAME))
 
 
@@ -171,9 +179,14 @@ def try_target(settings: Settings, job: Preview) -> TargetTrial:
             outcome = check_commit(settings, CommandLog(), spec, spec.repository, job.commit)
             if outcome.failed_prerequisite is not None:
                 return TargetTrial("unusable", reason=outcome.cause)
-        problems = len(asyncio.run(survey(spec, settings)).problems) if spec.until else None
+        listed = asyncio.run(survey(spec, settings)).problems if spec.until else []
     except ConvoyError as error:
         return TargetTrial("unusable", reason=str(error))
-    if outcome is not None and not outcome.has_passed:
+    problems = len(listed) if spec.until else None
+    if outcome is not None and not outcome.has_passed and not repairs_check(spec):
         return TargetTrial("red", problems, outcome.cause or f"exit status {outcome.exit_code}")
+    paths = sorted({problem.path for problem in listed if problem.path})
+    if outside := [path for path in paths if not Path(path).is_relative_to(spec.directory)]:
+        reason = f"its agents can't fix what --until lists outside the folder: {first_names(outside, 3)}"
+        return TargetTrial("ready", problems, reason)
     return TargetTrial("clean" if problems == 0 else "ready", problems)

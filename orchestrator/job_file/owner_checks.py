@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.group import LABEL
 from codeconvoy.schemas.job_spec import JobSpec
 
 MAX_LABELS = 10
@@ -15,8 +16,9 @@ def owner_problems(spec: JobSpec) -> Iterator[BadInput]:
     yield from _text_problems("owner", spec.owner)
     if spec.owner.startswith("("):
         yield BadInput("owner", "names in parentheses are reserved for metrics", "Leave the parentheses out")
-    if len(spec.labels) > MAX_LABELS:
-        yield BadInput("labels", f"{len(spec.labels)} are more than {MAX_LABELS}", "Use fewer")
+    own = [name for name in spec.labels if not (spec.group and name == LABEL)]
+    if len(own) > MAX_LABELS:
+        yield BadInput("labels", f"{len(own)} are more than {MAX_LABELS}", "Use fewer")
     for name, value in spec.labels.items():
         if _LABEL_NAME.fullmatch(name):
             yield from _text_problems(f"labels[{name!r}]", value)

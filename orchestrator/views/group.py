@@ -5,10 +5,16 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 
 import msgspec
+from msgspec.structs import replace
 
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, short_line
 from codeconvoy.orchestrator.views.pull_states import PullStates
+from codeconvoy.orchestrator.views.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.group import GroupTarget, JobGroup, Limit, plan_turns
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 
 UNUSABLE = "unusable"
@@ -51,7 +57,9 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_finished(self) -> bool:
-        return all(row.state in _FINISHED for row in self.targets)
+        """Whether all is done that was asked for. With a pilot, the other targets are meant to wait."""
+        held = f"for {_AWAITED[Limit.PILOT]}"
+        return all(row.state in _FINISHED or row.reason == held for row in self.targets)
 
     @property
     def summary(self) -> str:
@@ -70,7 +78,7 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
         for target, reason in unusable.items()
     }
     for name, target in group.targets.items():
-        state, reason = _state_of(target, turns, pulls)
+        state, reason = _state_of(group, target, turns, pulls)
         rows[name] = TargetRow(
             target=name,
             name=names[name],
@@ -95,6 +103,25 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
     )
 
 
+async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
+    """Add what the targets at work wait for. That reads their whole jobs."""
+    jobs = await fleet.jobs().load([row.job_id for row in view.targets if row.state == "working"])
+    running = await running_workers(fleet, {role for job in jobs for role in awaited_roles(job)})
+    delays = {job.job_id: _delay_of(job, running, fleet.now()) for job in jobs}
+    rows = [replace(row, reason=delays.get(row.job_id) or row.reason) for row in view.targets]
+    return replace(view, targets=rows)
+
+
+def _delay_of(job: JobState, running_roles: Collection[str], now: int) -> str:
+    if pause := job.pause_reason(now):
+        return pause
+    observed = Observations(absent_roles=awaited_roles(job).difference(running_roles))
+    for wait in filter(None, (wait_of(job, state, observed) for state in job.tasks.values())):
+        if wait.phase is Phase.PERSON or wait.cause in (WaitCause.WORKER, WaitCause.OUTAGE):
+            return f"{short_line(wait.reason)}. See: convoy watch {job.job_id[:SHORT_ID]}"
+    return ""
+
+
 def short_names(targets: Collection[str]) -> dict[str, str]:
     """Return each target without the folders that it shares with the others of its kind: paths or URLs."""
     names: dict[str, str] = {}
@@ -105,12 +132,16 @@ def short_names(targets: Collection[str]) -> dict[str, str]:
     return names
 
 
-def _state_of(target: GroupTarget, turns: Mapping[str, Limit | None], pulls: PullStates) -> tuple[str, str]:
+def _state_of(
+    group: JobGroup, target: GroupTarget, turns: Mapping[str, Limit | None], pulls: PullStates
+) -> tuple[str, str]:
     job = target.current
     if job.is_waiting:
         return "waiting", f"for {_AWAITED[turns[job.job_id]]}"
     if job.is_working:
-        return "working", ""
+        usd = group.spec.usd
+        is_over = usd and not 0 < job.admitted_usd <= usd
+        return "working", "the new budget applies only after you cancel and retry it" if is_over else ""
     if target.pull and (job.status is JobStatus.SUCCEEDED or target.pull.url in pulls.ended):
         return str(pulls.known.get(target.pull.url, "published")), ""
     if job.status is not JobStatus.SUCCEEDED:

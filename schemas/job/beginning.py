@@ -8,6 +8,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job.campaign.finder import repairs_check
 from codeconvoy.schemas.job.campaign.tasks import begin_campaign
 from codeconvoy.schemas.job.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.membership import admit, join_group
@@ -192,10 +193,11 @@ def on_preflight(step: Step, result: Checked) -> None:
     """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
     if not result.executed:
         step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
-    elif result.is_red and step.spec.group is not None and not step.spec.retry.follow_up:
+    elif result.is_red and step.spec.group and not (step.spec.retry.follow_up or repairs_check(step.spec)):
         # Nobody watches each target, and its pull request would be red.
         cause = result.cause or f"exit status {result.exit_code}"
-        step.ends(JobStatus.FAILED, f"no agent was started, because the check fails already: {cause}")
+        reason = f"no agent was started, because the check fails already: {cause}"
+        step.ends(JobStatus.FAILED, f"{reason}\nRemedy: If the goal is to repair that, add --no-preflight")
     elif result.checks_nothing and step.spec.human.confirms_unchecked:
         step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")
     plan_or_begin(step)

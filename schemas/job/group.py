@@ -59,6 +59,7 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     has_changes: bool = False
     problems: int | None = None
     ledger: Ledger = Ledger()
+    admitted_usd: float = 0.0
     branch: str = ""
     wants_pull: bool = False
     pull: MemberPull | None = None
@@ -91,6 +92,7 @@ def member_of(job: JobState) -> GroupMember | None:
         has_changes=job.tally.changes > 0,
         problems=job.campaign.left if job.campaign.curve else None,
         ledger=job.ledger,
+        admitted_usd=job.membership.usd,
         branch=job.published.branch if job.published and job.published.commits else "",
         wants_pull=job.spec.pull_request is not None,
         pull=MemberPull(link.repository, link.number, link.url) if link and link.number else None,
@@ -210,6 +212,13 @@ def plan_turns(group: JobGroup, ended_pulls: Container[str]) -> dict[str, Limit 
             if adds_pull:
                 with_pull.add(member.target)
     return turns
+
+
+def needs_command(group: JobGroup) -> bool:
+    """Return whether no job works or starts until a person approves the pilot, or raises the budget."""
+    if any(member.is_working for member in group.members):
+        return False
+    return set(plan_turns(group, ()).values()) <= {Limit.PILOT, Limit.BUDGET}
 
 
 def _can_afford_another(group: JobGroup, working: Sequence[GroupMember]) -> bool:

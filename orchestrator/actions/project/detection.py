@@ -13,11 +13,16 @@ from codeconvoy.orchestrator.fleet.connection import credentials_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.ecosystems.repository import Project, detect_layout, join_commands
+from codeconvoy.workers.ecosystems.repository import Layout, Project, detect_layout, join_commands
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
+
+DEFAULT_BUDGET = 20.0
+"""The proposed budget of each job, in dollars."""
+_NAMES_SHOWN = 20
 
 
 def files_of(tree: SnapshotTree) -> ProjectFiles:
@@ -31,9 +36,19 @@ def files_of(tree: SnapshotTree) -> ProjectFiles:
 def detect_defaults(files: ProjectFiles, directory: str, warn: Warn) -> JobDefaults:
     """Return the commands, services and hooks that `convoy init --no-preflight` would write for a folder."""
     layout = detect_layout(files.inside(directory))
+    report_gaps(layout, warn)
     projects = [with_usable_report(project, warn, is_wanted=True) for project in layout.projects]
     services, _ = detect_services(files, directory)
     return JobDefaults(services=services, hooks=detect_hooks(files), **asdict(join_commands(projects)))
+
+
+def report_gaps(layout: Layout, warn: Warn) -> None:
+    """Name what the detected commands don't test."""
+    for project in layout.projects:
+        if project.kind.caveat:
+            warn(f"Note: {project.kind.caveat}")
+    for why, names in layout.left_out.items():
+        warn(f"Also found, and not set up: {first_names(names, _NAMES_SHOWN)} ({why})")
 
 
 def choose_agent(settings: Settings, roles: Mapping[str, Role], warn: Warn) -> str:

@@ -3,6 +3,8 @@
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Sequence
+from functools import cache
+from itertools import count
 from typing import TypeVar
 
 import msgspec
@@ -21,12 +23,13 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell
-from codeconvoy.orchestrator.views.group import GroupView, view_group
+from codeconvoy.orchestrator.views.group import GroupView, view_group, with_delays
 from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job_spec import JobSpec
 
 POLL_SECONDS = 0.5
+POLLS_PER_EXPLANATION = 20
 T = TypeVar("T")
 
 
@@ -43,7 +46,7 @@ class GroupCommands:
         self._control = terminal_control()
 
     def status(self) -> None:
-        self._print(self.steer(self._view))
+        self._print(self.steer(self._explained_view))
 
     def tell(self, text: str, budget: float | None) -> None:
         if budget is not None:
@@ -143,8 +146,14 @@ class GroupCommands:
         await self._pulls.refresh(group.pulls)
         return view_group(group, self._pulls, self.problems)
 
+    async def _explained_view(self, steering: GroupSteering) -> GroupView:
+        view = await self._view(steering)
+        return await self._control.read_through_outage(lambda: with_delays(steering.fleet, view))
+
     async def _follow(self, steering: GroupSteering) -> GroupView:
         shown: dict[str, str] = {}
+        note_once = cache(print_note)
+        polls = count(1)
         while (view := await self._view(steering)).is_working:
             if self._output is Output.TEXT:
                 if not shown:
@@ -153,6 +162,10 @@ class GroupCommands:
                     if row.state != shown.get(row.target, "waiting"):
                         print_note(f"{row.name}: {row.state} {result_cell(row)}".rstrip())
                     shown[row.target] = row.state
+            if next(polls) % POLLS_PER_EXPLANATION == 0:
+                for row in (await self._explained_view(steering)).targets:
+                    if row.state == "working" and row.reason:
+                        note_once(f"{row.name}: {row.reason}")
             await asyncio.sleep(POLL_SECONDS)
         return view
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
+from itertools import count
 
 import msgspec
 from redis.exceptions import RedisError
@@ -23,6 +24,7 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.person_requests import request_of_pilot, request_of_task
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.group import needs_command
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_updates import RequestKind
 from codeconvoy.workers.backoff import sleep_unless
@@ -31,6 +33,7 @@ from codeconvoy.workers.run_program import ProgramTimeout, run_program_async
 VARIABLE = "CONVOY_NOTIFY"
 COMMAND_SECONDS = 30.0
 JOB_POLL_SECONDS, FLEET_POLL_SECONDS = 1.0, 5.0
+POLLS_PER_GROUP_READ = 120
 MISSING_POLLS = 600
 """If the projection lacks a job in this many polls in a row, the job counts as erased."""
 _CLAIM_SECONDS = 7 * 24 * 3600
@@ -146,7 +149,9 @@ async def run_command(command: str, payload: bytes, environment: Mapping[str, st
 async def follow_detached(
     fleet: Fleet, job_id: str, environment: Mapping[str, str], stop: asyncio.Event
 ) -> None:
-    notifier, missing = Notifier(fleet, environment), 0
+    notifier = Notifier(fleet, environment)
+    missing = 0
+    waiting_polls = count()
     while missing < MISSING_POLLS:
         is_last = stop.is_set()
         with suppress(Unavailable, RedisError):  # the fleet reports its outages itself
@@ -155,10 +160,19 @@ async def follow_detached(
             if job is not None:
                 notifier.update(job, is_new=True)
                 is_last |= job.ended
+                if job.waits_for_group and next(waiting_polls) % POLLS_PER_GROUP_READ == 0:
+                    is_last |= await _is_held_back(fleet, job)
         if is_last:
             break
         await sleep_unless(stop, JOB_POLL_SECONDS)
     await notifier.finish()
+
+
+async def _is_held_back(fleet: Fleet, job: JobState) -> bool:
+    """Return whether a job's group waits for a command. That may take days, and starts a fleet itself."""
+    spec = job.membership.group
+    group = await fleet.jobs().group(job.owner, spec.name) if spec else None
+    return group is not None and needs_command(group)
 
 
 async def follow_all(fleet: Fleet, since: int, stop: asyncio.Event) -> None:

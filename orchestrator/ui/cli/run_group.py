@@ -47,7 +47,8 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
     control = replace(terminal_control(cache(print_note)), is_watched=False)
     targets = list_targets(arguments[:-1], print_note)
     print_note(f"Reading {counted(len(targets), 'target')}…")
-    for_each = replace(options, owner=owner, budget=None, pilot=None).for_client()
+    own_budget = 0.0 if options.budget == 0 else None
+    for_each = replace(options, owner=owner, budget=own_budget, pilot=None).for_client()
     jobs, problems = TargetPlanner(control, group, goal, for_each, options.is_dry_run).plan(targets)
     if options.is_dry_run:
         _show_trials(jobs, problems, group, options.output)

@@ -7,6 +7,8 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.named_checks import shell_line
 
 _TYPE_CHECKER = re.compile(r"\b(?:mypy|pyright|tsc)(?![\w./])")
+_CHECKER = re.compile(rf"{_TYPE_CHECKER.pattern}|\b(?:pytest|ruff|eslint|clippy)(?![\w./])")
+_SEARCH = re.compile(r"\b(?:[ef]?grep|rg)\b")
 
 
 def finder_of(spec: JobSpec) -> Finder:
@@ -39,6 +41,16 @@ def quota_of(
         is_groundwork=is_groundwork,
         earlier_lists=earlier_lists,
     )
+
+
+def repairs_check(spec: JobSpec) -> bool:
+    """Return whether the check runs the finder or its tool, and so is expected to fail at first."""
+    finder = finder_of(spec).command
+    check = shell_line(spec.check)
+    if finder and finder in check:
+        return True
+    before_search = _SEARCH.split(finder)[0]  # a search for a tool's name does not run it
+    return not set(_CHECKER.findall(before_search)).isdisjoint(_CHECKER.findall(check))
 
 
 def campaign_warnings(spec: JobSpec) -> list[str]:

@@ -3,7 +3,7 @@
 import os
 
 from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
-from codeconvoy.orchestrator.views.group import view_group
+from codeconvoy.orchestrator.views.group import view_group, with_delays
 from codeconvoy.orchestrator.views.pull_states import FRESH_SECONDS, PullStates
 from codeconvoy.schemas.errors import BadInput
 
@@ -23,7 +23,8 @@ async def show(visit: Visit) -> PageView:
     await visit.session.cached_slowly(
         ("forge", key), version, lambda _: pulls.refresh(group.pulls), FORGE_SECONDS
     )
-    return PageView("group.html", f"Group {group.spec.name}", {"view": view_group(group, pulls)})
+    view = await with_delays(visit.fleet, view_group(group, pulls))
+    return PageView("group.html", f"Group {group.spec.name}", {"view": view})
 
 
 async def _new_states() -> PullStates:

@@ -14,7 +14,13 @@ from codeconvoy.orchestrator.actions.project.defaults import (
     read_defaults,
     render_defaults,
 )
-from codeconvoy.orchestrator.actions.project.detection import choose_agent, files_of, with_usable_report
+from codeconvoy.orchestrator.actions.project.detection import (
+    DEFAULT_BUDGET,
+    choose_agent,
+    files_of,
+    report_gaps,
+    with_usable_report,
+)
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -36,17 +42,12 @@ from codeconvoy.orchestrator.ui.cli.init_detection import with_services_and_hook
 from codeconvoy.orchestrator.ui.cli.init_trial import SetupTrial
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.ecosystems.catalog import default_inputs
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, detect_layout, join_commands
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-
-DEFAULT_BUDGET = 20.0
-"""The proposed budget of each job, in dollars."""
-_NAMES_SHOWN = 20
 
 
 def init(
@@ -155,10 +156,7 @@ def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> list[Proj
     layout = detect_layout(files.inside(directory))
     for project in layout.projects:
         stderr().print(plain(f"Detected: {project}"))
-        if project.kind.caveat:
-            stderr().print(plain(f"Note: {project.kind.caveat}"))
-    for why, names in layout.left_out.items():
-        stderr().print(plain(f"Also found, and not set up: {first_names(names, _NAMES_SHOWN)} ({why})"))
+    report_gaps(layout, print_note)
     if not layout.projects and is_needed:
         reason = "this folder has no committed manifest of Python, Node, Go, Rust, Maven, Gradle or CMake"
         reason += ", and no Makefile with a target `test`"

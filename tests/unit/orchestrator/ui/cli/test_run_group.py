@@ -1,0 +1,70 @@
+"""The jobs that `convoy run --each` makes of its targets."""
+
+import shlex
+
+import pytest
+from typer.testing import CliRunner
+
+from codeconvoy.orchestrator.client.control import JobControl
+from codeconvoy.orchestrator.client.group_targets import TargetPlanner, list_targets, try_target
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.ui.cli import make_app
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import GroupSpec
+from tests.support.samples.git_repos import repository
+
+
+@pytest.fixture(autouse=True)
+def scripted_role(tmp_path, monkeypatch):
+    roles = tmp_path / "roles.toml"
+    roles.write_text('[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["true"]\n')
+    monkeypatch.setenv("CONVOY_ROLES", str(roles))
+
+
+def planned(target, usd=0, **options):
+    control = JobControl(load_settings(), print)
+    group = GroupSpec(name="types", usd=usd)
+    planner = TargetPlanner(control, group, "Add types", {"agent": "script", **options}, is_dry_run=True)
+    jobs, problems = planner.plan([str(target)])
+    assert problems == {}
+    return jobs[str(target)]
+
+
+def test_a_target_without_settings_gets_the_budget_and_the_notes_of_init(tmp_path, capsys):
+    manifest = b'{"scripts": {"test": "node test.js"}}'
+    root = repository(tmp_path / "repo", {"package.json": manifest, "examples/a/go.mod": b"module a\n"})
+    assert planned(root).spec.budget.usd == 20
+    assert "not set up: Go in examples/a" in capsys.readouterr().out
+    assert planned(root, usd=300).spec.budget.usd == 0
+
+
+def test_the_label_of_the_group_is_not_one_of_the_ten(tmp_path):
+    root = repository(tmp_path / "repo", {"convoy.toml": b'check = "true"\n'})
+    labels = dict.fromkeys([*"abcdefghij", "group"], "types")
+    assert planned(root, label=labels).spec.labels == labels
+
+
+@pytest.mark.sandbox
+def test_a_dry_run_names_problems_outside_the_folder(tmp_path):
+    files = {"convoy.toml": b'check = "test -d lib"\n', "cart/a.py": b"old\n", "lib/b.py": b"old\n"}
+    job = planned(repository(tmp_path / "repo", files) / "cart", until="grep -n old a.py ../lib/b.py")
+    assert try_target(load_settings(), job).reason.endswith("outside the folder: lib/b.py")
+
+
+def test_a_password_in_a_target_is_refused_and_not_shown():
+    with pytest.raises(BadInput, match="password") as refused:
+        list_targets(["https://user:sesame@example.invalid/shop.git"], print)
+    assert "sesame" not in str(refused.value)
+
+
+@pytest.mark.sandbox
+def test_a_dry_run_takes_the_options_of_the_guide(tmp_path, monkeypatch):
+    for name, text in (("shop-a", b"import requests\n"), ("shop-b", b"import httpx\n")):
+        repository(tmp_path / name, {"convoy.toml": b'check = "true"\n', "app.py": text})
+    monkeypatch.chdir(tmp_path)
+    command = "run --each shop-a shop-b --name httpx --pilot 2 --budget 300 --pr --dry-run --until"
+    result = CliRunner().invoke(
+        make_app(), [*shlex.split(command), "git grep -n 'import requests'", "Use httpx"]
+    )
+    rows = [line.split() for line in result.stdout.splitlines()[1:3]]
+    assert rows == [["shop-a", "ready", "1", "true"], ["shop-b", "clean", "0", "true"]], result.output

@@ -1,0 +1,68 @@
+"""Why the targets of a group stand still, and what follows from that."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
+from codeconvoy.orchestrator.views.group import view_group, with_delays
+from codeconvoy.orchestrator.views.pull_states import PullStates
+from codeconvoy.schemas.job.group import JobGroup, member_of, needs_command
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork
+from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.job_world import JobWorld, spec
+
+GROUP = GroupSpec(name="types", usd=10, pilot=1)
+
+
+def fleet_without_workers(job, group):
+    jobs = AsyncMock(**{"job.return_value": job, "load.return_value": [job], "group.return_value": group})
+    return Mock(jobs=lambda: jobs, now=lambda: 0, redis=Mock(get=AsyncMock(return_value=None)))
+
+
+def test_a_finished_pilot_is_a_success_and_keeps_no_fleet_running():
+    job = JobWorld(spec(group=GROUP)).state
+    waiting = member_of(job)
+    pilot = replace(waiting, job_id="first", target="/first", is_waiting=False, has_changes=True)
+    assert not needs_command(JobGroup([waiting]))
+    assert not needs_command(JobGroup([pilot, waiting]))
+    failed = JobGroup([replace(pilot, status=JobStatus.FAILED), waiting])
+    assert not view_group(failed, PullStates({})).is_finished
+    group = JobGroup([replace(pilot, status=JobStatus.SUCCEEDED), waiting])
+    assert view_group(group, PullStates({})).is_finished
+
+    async def follow():
+        async with asyncio.timeout(WAIT_SECONDS):
+            await follow_detached(fleet_without_workers(job, group), job.job_id, {}, asyncio.Event())
+
+    asyncio.run(follow())
+
+
+@pytest.mark.parametrize(("usd", "is_outdated"), [(0, True), (20, True), (10, False)])
+def test_a_target_at_work_names_an_outdated_budget_and_a_missing_worker(usd, is_outdated):
+    world = JobWorld(spec(group=GROUP))
+    world.say(JobAdmitted(usd=usd))
+    group = JobGroup([member_of(world.state)])
+    view = view_group(group, PullStates({}))
+    assert ("new budget" in view.targets[0].reason) is is_outdated
+    view = asyncio.run(with_delays(fleet_without_workers(world.state, group), view))
+    assert "no worker of role git" in view.targets[0].reason
+
+
+@pytest.mark.parametrize(
+    ("until", "starts"),
+    [("pytest -rfE", True), ("make lint", True), ("mypy .", False), ("git grep -n pytest", False)],
+)
+def test_a_red_target_starts_only_if_its_check_runs_the_finder(until, starts):
+    world = JobWorld()
+    job = spec(group=GROUP, files=(), until=until, check="make lint && python -m pytest -q")
+    world.say(JobSubmitted(spec=job, may_use_gate=True, has_preflight=True), JobAdmitted())
+    world.imports()
+    red = Checked(passed=False, executed=True, exit_code=1, is_red=True)
+    world.answer(world.one(CheckWork)[0], result=red)
+    assert ("fails already" not in world.state.reason) is starts

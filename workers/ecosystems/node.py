@@ -112,10 +112,10 @@ NODE = Ecosystem(
         r"FAIL +((?:\S+ +)?\S+ > .+)",  # Vitest
     ),
     line_prefixes=(
-        r"\S+ test(?::\S+)?: ",
-        r"\S+:test: ",
-        r"(?:➤ YN0000: )?\[[@\w./-]+\]: ",
-    ),  # pnpm, Turbo, Yarn
+        r"\S+ test(?::\S+)?: ",  # pnpm
+        r"\S+:test: ",  # Turborepo
+        r"(?:➤ YN0000: )?\[[@a-z\d_./-]+\]: ",  # Yarn
+    ),
     last_lines=(
         r"# (?:duration_ms|tests|suites|pass|fail|cancelled|skipped|todo) |ℹ |(?:Time|Duration|Start at)\b",
         r"npm (?:error|ERR!|notice)|info Visit |\W*ELIFECYCLE|error Command failed|Node\.js v\d",

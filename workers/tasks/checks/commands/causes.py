@@ -24,7 +24,7 @@ _SOURCE_ERRORS = (
 """Errors that a tool finds in the source without running it."""
 _ERRORS = (
     *_SOURCE_ERRORS,
-    r"[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::|$)|panic: |thread '.*' .*panicked at ",
+    r"[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::|$)|\[\w+Error\]: |panic: |thread '.*' .*panicked at ",
     r"(?:error|fatal|ERROR|FATAL)(?:\[\w+\])?: ",
 )
 _SUMMARY = re.compile("|".join((r"\W*$", *gather(lambda ecosystem: ecosystem.last_lines))))

@@ -35,6 +35,7 @@ END = "\n# duration_ms 210.5\nnpm error Log: /home/x.log\nmake: *** [Makefile:2:
             "[ERROR] /b/A.java:[3,9] cannot find symbol",
         ),
         ("a.js:1\nTypeError: x is null\n    at a.js:1:6\n\nNode.js v22.1.0", "TypeError: x is null"),
+        ("[LockError]: no match\nWARNING: Add -v to see more", "[LockError]: no match"),
         ("starting\nthe certificate has expired", "the certificate has expired"),
     ],
 )

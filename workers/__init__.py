@@ -1,4 +1,4 @@
-"""The workers of a fleet: agents, checks, merges and git, and the runtime that brings them their tasks."""
+"""Everything that does the tasks of a job. docs/design/source.md lists the folders in their order."""
 
 from codeconvoy.schemas.deprecated.modules import find_moved_modules
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.carrying import has_all_goals
+from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Published

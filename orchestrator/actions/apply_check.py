@@ -18,11 +18,11 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.workers.git.picks import scratch_commit
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.sandbox.command_log import CommandLog
 
 if TYPE_CHECKING:
-    from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+    from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 
 CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
 """Runs the check of a job on a commit of a repository. Raises `Unavailable` if it can't run."""
@@ -52,7 +52,7 @@ def check_here(
     require_linux("check")
     # These are slow to import, and need Linux.
     from codeconvoy.orchestrator.actions.project.commit_check import check_commit
-    from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
+    from codeconvoy.workers.checks.runs.outcome import Prerequisite
 
     outcome = check_commit(settings, log, spec, root, commit)
     if outcome.failed_prerequisite not in (None, Prerequisite.PREPARE):  # the files may break only that one

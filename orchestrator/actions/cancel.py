@@ -12,7 +12,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import CancelCommand
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.job.stopping import author_of
+from codeconvoy.schemas.job.steering.stopping import author_of
 from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.job_search import jobs_for_task

@@ -12,9 +12,9 @@ from codeconvoy.orchestrator.views.lookup import latest_retry, latest_task, rela
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_spec import JobSpec
 
 PILOT_TASKS = 3

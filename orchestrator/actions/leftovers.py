@@ -10,14 +10,14 @@ from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.findings import count_silenced
+from codeconvoy.schemas.job.branch.carrying import lacking_goals, own_units
 from codeconvoy.schemas.job.campaign.memory import with_memory
-from codeconvoy.schemas.job.campaign.progress import Pilot
-from codeconvoy.schemas.job.carrying import lacking_goals, own_units
-from codeconvoy.schemas.job.earlier_votes import with_veto
-from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
-from codeconvoy.schemas.job.need_answers import carry_answers
+from codeconvoy.schemas.job.reviews.earlier_votes import with_veto
+from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
-from codeconvoy.schemas.job.talk import without_answer
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job.steering.conversations import without_answer
+from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskKind, TaskSpec

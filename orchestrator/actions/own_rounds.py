@@ -9,7 +9,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job.gate import gate_task
+from codeconvoy.schemas.job.branch.gate import gate_task
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TASK_SECONDS

@@ -14,7 +14,7 @@ from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
 from codeconvoy.workers.merge.validate import objections, unreadable
-from codeconvoy.workers.tasks.merges.executor import merged_edits
+from codeconvoy.workers.tasks.merge_work.executor import merged_edits
 
 Choice = Callable[[Clash], bytes]
 """Returns the content of a file that clashes."""

@@ -28,14 +28,14 @@ from codeconvoy.orchestrator.views.lookup import (
 )
 from codeconvoy.schemas.commands import RetryCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.branch.reverts import files_taken_back
 from codeconvoy.schemas.job.cost import with_earlier_cost
-from codeconvoy.schemas.job.follow_up import follow_up
-from codeconvoy.schemas.job.needs import unmet_needs
-from codeconvoy.schemas.job.reverts import files_taken_back
+from codeconvoy.schemas.job.scheduling.needs import unmet_needs
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
-from codeconvoy.schemas.job.stopping import author_of
-from codeconvoy.schemas.job.talk import without_answer
-from codeconvoy.schemas.job.task_commands import takes_messages
+from codeconvoy.schemas.job.steering.conversations import without_answer
+from codeconvoy.schemas.job.steering.follow_up import follow_up
+from codeconvoy.schemas.job.steering.stopping import author_of
+from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.persistent_map import PersistentMap

@@ -20,7 +20,13 @@ from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.beginning import field_of, globs_of, named_paths, planned_tasks, unplannable
+from codeconvoy.schemas.job.life_cycle.beginning import (
+    field_of,
+    globs_of,
+    named_paths,
+    planned_tasks,
+    unplannable,
+)
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec, complete
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.roles import Role

@@ -27,16 +27,16 @@ from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.agents.size_limits import excess_of
+from codeconvoy.workers.checkouts.checkouts import file_change, has_landed
 from codeconvoy.workers.coding.programs.conversations import conversation_for_user
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import FETCH, Local, locate
 from codeconvoy.workers.git.trees import changed_files
-from codeconvoy.workers.isolation.checkouts.checkouts import file_change, has_landed
-from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
-from codeconvoy.workers.isolation.snapshots.update import with_edits
 from codeconvoy.workers.redact import find_tokens
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
+from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.snapshots.update import with_edits
 
 _NAMED = 10
 _NO_SANDBOX = "There is no sandbox: your own hooks and git filters may call a script that agents have changed"

@@ -18,11 +18,11 @@ from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.follow_up import follow_up
-from codeconvoy.schemas.job.rules import check_rules
 from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.schemas.job.talk import with_message
-from codeconvoy.schemas.job.task_commands import takes_messages
+from codeconvoy.schemas.job.steering.conversations import with_message
+from codeconvoy.schemas.job.steering.follow_up import follow_up
+from codeconvoy.schemas.job.steering.task_commands import takes_messages
+from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import new_rule

@@ -15,9 +15,9 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import current_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.carrying import has_all_goals
-from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
+from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.workers.git.comparison import compare_result

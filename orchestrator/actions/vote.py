@@ -9,8 +9,8 @@ from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.decisions import OpenDecision, decision_of
 from codeconvoy.schemas.commands import ApproveCommand, ProceedCommand, RejectCommand
+from codeconvoy.schemas.job.reviews.voting import MAX_VOTER_CHARS
 from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.schemas.job.voting import MAX_VOTER_CHARS
 from codeconvoy.workers.git.identity import read_user
 
 

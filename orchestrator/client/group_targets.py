@@ -31,11 +31,11 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.job.campaign.finder import repairs_check
-from codeconvoy.schemas.job.group import target_of
+from codeconvoy.schemas.job.campaign_finder import repairs_check
+from codeconvoy.schemas.job.scheduling.group import target_of
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.workers.git.source import Local, locate
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_log import CommandLog
 
 MAX_TARGETS = 1_000
 _READ_AT_ONCE = 4

@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import RuleCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.group import GroupMember, GroupTarget, JobGroup, target_of
+from codeconvoy.schemas.job.scheduling.group import GroupMember, GroupTarget, JobGroup, target_of
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds

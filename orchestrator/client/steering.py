@@ -36,7 +36,7 @@ from codeconvoy.orchestrator.views.lookup import (
 from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
-from codeconvoy.schemas.job.stopping import author_of
+from codeconvoy.schemas.job.steering.stopping import author_of
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for

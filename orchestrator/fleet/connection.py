@@ -28,7 +28,6 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.isolation.toolchains.shared_files import read_shared_files
 from codeconvoy.workers.llm.prompt_store import Keep
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.operating_system import container_remedy
@@ -37,6 +36,7 @@ from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.kafka.client import PATIENCE_SECONDS, RETRY_SECONDS
 from codeconvoy.workers.runtime.bus.protocol import Bus
+from codeconvoy.workers.sandbox.toolchains.shared_files import read_shared_files
 
 FLEET_FILE = "fleet.json"
 CLIENT = "client"

@@ -18,12 +18,12 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.coding.programs.program import model_of
 from codeconvoy.workers.coding.programs.subscriptions import uses_subscription, vendor_servers
-from codeconvoy.workers.isolation.toolchains.shared_files import read_shared_files, read_shared_variables
 from codeconvoy.workers.llm.clouds.cloud import TITLES, cloud_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
 from codeconvoy.workers.llm.provider import host_of
 from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
 from codeconvoy.workers.roles.worker_settings import SandboxSettings
+from codeconvoy.workers.sandbox.toolchains.shared_files import read_shared_files, read_shared_variables
 
 ANNOUNCE_SECONDS, KEEP_SECONDS = 10.0, 40
 _DIGEST_CHARS = 4

@@ -23,11 +23,11 @@ from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.git.identity_settings import IdentitySettings
-from codeconvoy.workers.isolation.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
-from codeconvoy.workers.isolation.toolchains.shared_files import split_entry
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
+from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
+from codeconvoy.workers.sandbox.toolchains.shared_files import split_entry
 
 ENV_PREFIX = "CONVOY_"
 DATA_NAME = ".convoy"

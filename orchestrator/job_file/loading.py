@@ -24,8 +24,8 @@ from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_pr
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs, from_directory
-from codeconvoy.schemas.job.rules import check_rules
-from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job.scheduling.task_graph import order_problems
+from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_spec import (
     MAX_PARALLEL,
     MAX_PRIORITY,
@@ -43,7 +43,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
-from codeconvoy.workers.isolation.services.ready_made import service_problems
+from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
 """The strategies that may resolve a conflict if no person does so in time."""

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs, matches
-from codeconvoy.schemas.job.test_paths import test_path_for
+from codeconvoy.schemas.job.reviews.test_paths import test_path_for
 from codeconvoy.schemas.job_spec import JobSpec, TaskKind
 
 MAX_GLOBS = 200

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.schemas.job.group import Limit, MemberPull, plan_turns
+from codeconvoy.schemas.job.scheduling.group import Limit, MemberPull, plan_turns
 from codeconvoy.schemas.job_facts import JobAdmitted, JobFact
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
 from codeconvoy.workers.runtime.projection.protocol import Jobs

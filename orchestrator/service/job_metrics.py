@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.service.owner_metrics import OwnerMetrics
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
     RUNNER_ROLE,

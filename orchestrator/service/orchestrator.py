@@ -20,7 +20,7 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say, StartFollowUp
-from codeconvoy.schemas.job.waits import next_look, timed_facts
+from codeconvoy.schemas.job.timing.waits import next_look, timed_facts
 from codeconvoy.schemas.job_facts import (
     CommandSubmitted,
     FactPayload,

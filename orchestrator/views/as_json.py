@@ -10,9 +10,9 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.undone import UndoneFiles
 from codeconvoy.schemas.budget import NANO
+from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.cost import has_ledger
-from codeconvoy.schemas.job.preflight import preflight_of
-from codeconvoy.schemas.job.publication import last_check
+from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.workspace.state import GateState
 
 

@@ -9,8 +9,8 @@ from codeconvoy.orchestrator.views.conflicts import OpenConflict, awaits_resolut
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.left_work import has_work_left, may_have_draft
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
 
 MAX_FAILED = 5

@@ -6,12 +6,12 @@ from math import ceil
 
 from codeconvoy.schemas.findings import CheckFinding, count_silenced
 from codeconvoy.schemas.job.campaign.accepted import accepting_line
-from codeconvoy.schemas.job.campaign.finder import campaign_warnings
 from codeconvoy.schemas.job.campaign.memory import why_resisted
-from codeconvoy.schemas.job.campaign.progress import CountPoint, Miscount, Pilot, agents_of
 from codeconvoy.schemas.job.campaign.task_goal import describe_left
+from codeconvoy.schemas.job.campaign_finder import campaign_warnings
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state_parts.campaign_progress import CountPoint, Miscount, Pilot, agents_of
 from codeconvoy.schemas.problems import Problem
 
 

@@ -14,7 +14,7 @@ from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
 from codeconvoy.workers.merge.three_way import Clash, MergedTree, merge_trees
 from codeconvoy.workers.merge.validate import objections
 from codeconvoy.workers.source_code.charset import as_utf_8
-from codeconvoy.workers.tasks.merges.sides import MergeSides, read_sides
+from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_sides
 
 
 class Side(StrEnum):

@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.earlier_votes import veto_in
+from codeconvoy.schemas.job.reviews.earlier_votes import veto_in
+from codeconvoy.schemas.job.reviews.voting import awaits_vote, ballots_of
 from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.schemas.job.voting import awaits_vote, ballots_of
 from codeconvoy.schemas.votes import PERSON, Ballot
 
 

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.views.titles import first_line, short_goal
 from codeconvoy.orchestrator.views.undone import PARTLY_UNDONE, UNDONE
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job.carrying import own_units
+from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.reasons import TakenOver, short_form

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, short_line
 from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.orchestrator.views.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.job.group import GroupTarget, JobGroup, Limit, plan_turns
+from codeconvoy.schemas.job.scheduling.group import GroupTarget, JobGroup, Limit, plan_turns
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 

@@ -34,9 +34,9 @@ from codeconvoy.orchestrator.views.user_branch import (
     repository_around,
 )
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job.campaign.progress import Pilot
-from codeconvoy.schemas.job.carrying import lacking_goals
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_search import jobs_around

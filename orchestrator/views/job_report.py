@@ -11,9 +11,9 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.cost import job_cost
-from codeconvoy.schemas.job.preflight import preflight_of
+from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
 
 

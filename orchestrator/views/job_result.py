@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.views.left_work import has_work_left
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, latest_tasks, related_jobs
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.job.carrying import describe_lacking
+from codeconvoy.schemas.job.branch.carrying import describe_lacking
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -26,7 +26,7 @@ from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_aro
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
-from codeconvoy.workers.tasks.git.revert import Version, own_steps, reverted
+from codeconvoy.workers.tasks.git_work.revert import Version, own_steps, reverted
 
 PARTLY_UNDONE_NOTE = "A part of the job was undone"
 WHOLLY_UNDONE_NOTE = "The job was undone"

@@ -26,12 +26,12 @@ from codeconvoy.orchestrator.views.waiting import (
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding
-from codeconvoy.schemas.job.campaign.finder import campaign_warnings
+from codeconvoy.schemas.job.branch.reverts import files_taken_back
+from codeconvoy.schemas.job.campaign_finder import campaign_warnings
 from codeconvoy.schemas.job.cost import job_cost
-from codeconvoy.schemas.job.reverts import files_taken_back
+from codeconvoy.schemas.job.reviews.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked

@@ -11,8 +11,8 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
-from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY

@@ -14,9 +14,9 @@ from codeconvoy.schemas.commands import (
     RejectCommand,
     TaskCommand,
 )
-from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.schemas.job.voting import awaits_vote
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_updates import RequestKind
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from cachetools import LRUCache
 
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
-from codeconvoy.schemas.job.group import MemberPull
+from codeconvoy.schemas.job.scheduling.group import MemberPull
 from codeconvoy.workers.git.forge.api import MAX_WAIT_SECONDS, SERVICE
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import PullRequestState

@@ -4,9 +4,9 @@ import re
 from collections.abc import Callable
 
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.schemas.job.carrying import own_units
-from codeconvoy.schemas.job.ends import count_of_done
-from codeconvoy.schemas.job.stages import GOAL
+from codeconvoy.schemas.job.branch.carrying import own_units
+from codeconvoy.schemas.job.life_cycle.ending import count_of_done
+from codeconvoy.schemas.job.reviews.stages import GOAL
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec

@@ -8,8 +8,8 @@ from codeconvoy.orchestrator.views.decisions import judged_author
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.timeline import PhaseSpan
 from codeconvoy.orchestrator.views.waiting import Phase
+from codeconvoy.schemas.job.reviews.voting import ballots_of
 from codeconvoy.schemas.job.state import TaskState
-from codeconvoy.schemas.job.voting import ballots_of
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.votes import Ballot
 

@@ -10,13 +10,13 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, shor
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.orchestrator.views.gate import describe_check, describe_elapsed, describe_run, queue_places
 from codeconvoy.orchestrator.views.titles import label_of
-from codeconvoy.schemas.job.campaign.progress import Pilot
-from codeconvoy.schemas.job.delay_causes import cause_of
-from codeconvoy.schemas.job.needs import unmet_needs
-from codeconvoy.schemas.job.parallel import waits_for_money
+from codeconvoy.schemas.job.reviews.voting import awaits_vote
+from codeconvoy.schemas.job.scheduling.needs import unmet_needs
+from codeconvoy.schemas.job.scheduling.parallel import waits_for_money
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job.state_parts.delay_causes import cause_of
 from codeconvoy.schemas.job.step import task_for_worker
-from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.results import Checked, Found, Tested
 from codeconvoy.schemas.tasks import Task

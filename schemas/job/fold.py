@@ -16,9 +16,28 @@ reader of the log decides the same.
 from collections.abc import Callable
 
 from codeconvoy.schemas import budget
-from codeconvoy.schemas.job.beginning import on_admitted, on_submitted
+from codeconvoy.schemas.job.branch.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
-from codeconvoy.schemas.job.deadlines import (
+from codeconvoy.schemas.job.life_cycle.beginning import on_admitted, on_submitted
+from codeconvoy.schemas.job.life_cycle.ending import end_if_over, on_cancel_requested, on_close_answered
+from codeconvoy.schemas.job.life_cycle.following import follow_ref
+from codeconvoy.schemas.job.life_cycle.restore import on_restored
+from codeconvoy.schemas.job.life_cycle.submission_replies import on_submission, reply
+from codeconvoy.schemas.job.rounds import on_answered
+from codeconvoy.schemas.job.scheduling.membership import on_group_changed
+from codeconvoy.schemas.job.scheduling.needs import follow_needs
+from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.steering.conversations import deliver_messages, give_up_questions
+from codeconvoy.schemas.job.steering.stopping import (
+    count_call,
+    on_dropped,
+    stop_costly_rounds,
+    stop_if_over_limit,
+)
+from codeconvoy.schemas.job.steering.task_commands import on_command
+from codeconvoy.schemas.job.step import Command, Step
+from codeconvoy.schemas.job.timing.deadlines import (
     current,
     on_deadline,
     on_delayed,
@@ -26,21 +45,7 @@ from codeconvoy.schemas.job.deadlines import (
     on_merge_begun,
     on_waiting,
 )
-from codeconvoy.schemas.job.ends import end_if_over, on_cancel_requested, on_close_answered
-from codeconvoy.schemas.job.following import follow_ref
-from codeconvoy.schemas.job.gate import on_queued, publish_landed
-from codeconvoy.schemas.job.membership import on_group_changed
-from codeconvoy.schemas.job.needs import follow_needs
-from codeconvoy.schemas.job.parallel import count_goal_cost, limit_agents
-from codeconvoy.schemas.job.pauses import note_running, on_paused
-from codeconvoy.schemas.job.restore import on_restored
-from codeconvoy.schemas.job.rounds import on_answered
-from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.step import Command, Step
-from codeconvoy.schemas.job.stopping import count_call, on_dropped, stop_costly_rounds, stop_if_over_limit
-from codeconvoy.schemas.job.submission_replies import on_submission, reply
-from codeconvoy.schemas.job.talk import deliver_messages, give_up_questions
-from codeconvoy.schemas.job.task_commands import on_command
+from codeconvoy.schemas.job.timing.pauses import note_running, on_paused
 from codeconvoy.schemas.job_facts import (
     CallBegun,
     CallEnded,

@@ -5,33 +5,33 @@ import msgspec
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
-from codeconvoy.schemas.job.beginning import field_of, on_imported, on_planned, on_preflight
-from codeconvoy.schemas.job.campaign.task_goal import why_unchanged
-from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
-from codeconvoy.schemas.job.carrying import hand_to_author, needs_author
-from codeconvoy.schemas.job.cost import round_cost
-from codeconvoy.schemas.job.deadlines import current
-from codeconvoy.schemas.job.earlier_votes import after_round
-from codeconvoy.schemas.job.ends import end_by_budget, give_up
-from codeconvoy.schemas.job.escalation import can_escalate, escalate
-from codeconvoy.schemas.job.following import merge_check_id, on_merge_checked
-from codeconvoy.schemas.job.gate import check_feedback, conflict_advice
-from codeconvoy.schemas.job.parallel import is_paused, queue_paused
-from codeconvoy.schemas.job.preflight import is_preflight
-from codeconvoy.schemas.job.review_held import advance_held, on_held
-from codeconvoy.schemas.job.stages import advance
-from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
-from codeconvoy.schemas.job.step import Step, more, strategies_for
-from codeconvoy.schemas.job.stopping import end_stopped, with_cost_stop
-from codeconvoy.schemas.job.submission_replies import refuse
-from codeconvoy.schemas.job.talk import note_missed_rules, on_asked
-from codeconvoy.schemas.job.weakening import (
+from codeconvoy.schemas.job.branch.carrying import hand_to_author, needs_author
+from codeconvoy.schemas.job.branch.gate import check_feedback, conflict_advice
+from codeconvoy.schemas.job.branch.weakening import (
     after_failed_check,
     asked_about_delay,
     questioned,
     shown_revealed,
     weakening_feedback,
 )
+from codeconvoy.schemas.job.campaign.task_goal import why_unchanged
+from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
+from codeconvoy.schemas.job.cost import round_cost
+from codeconvoy.schemas.job.escalation import can_escalate, escalate
+from codeconvoy.schemas.job.life_cycle.beginning import field_of, on_imported, on_planned, on_preflight
+from codeconvoy.schemas.job.life_cycle.ending import end_by_budget, give_up
+from codeconvoy.schemas.job.life_cycle.following import merge_check_id, on_merge_checked
+from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
+from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
+from codeconvoy.schemas.job.reviews.before_landing import advance_held, on_held
+from codeconvoy.schemas.job.reviews.earlier_votes import after_round
+from codeconvoy.schemas.job.reviews.stages import advance
+from codeconvoy.schemas.job.scheduling.parallel import is_paused, queue_paused
+from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.steering.conversations import note_missed_rules, on_asked
+from codeconvoy.schemas.job.steering.stopping import end_stopped, with_cost_stop
+from codeconvoy.schemas.job.step import Step, more, strategies_for
+from codeconvoy.schemas.job.timing.deadlines import current
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.reasons import Conflicts, FailsInCheckout, InSeveralRounds, Reason, StaleReads

@@ -2,7 +2,7 @@
 
 A job has one unit for each file or goal, and one for each test that is written side by side with edits. A
 unit goes through stages, and each stage is one or several tasks. `TRANSITIONS` is the life cycle of a task.
-The fields of optional features are grouped in `parts`.
+The fields of optional features are grouped in `state_parts`.
 
 Tasks and units are numbered and stored one by one, so that a fact costs the same in a job of any size.
 """
@@ -17,9 +17,9 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.deprecated.state_fields import WithMovedFields
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding
-from codeconvoy.schemas.job import parts
-from codeconvoy.schemas.job.campaign.progress import Campaign
-from codeconvoy.schemas.job.delay_causes import Trouble
+from codeconvoy.schemas.job.state_parts import features
+from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
+from codeconvoy.schemas.job.state_parts.delay_causes import Trouble
 from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
@@ -213,15 +213,15 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     commands: Mapping[str, str] = {}
     """The digests of the users' commands that the task has taken, by an id of their key."""
 
-    dependencies: parts.Dependencies = parts.Dependencies()
-    wait: parts.WaitState = parts.WaitState()
-    conflict: parts.ConflictState = parts.ConflictState()
-    acceptance: parts.Acceptance | None = None
+    dependencies: features.Dependencies = features.Dependencies()
+    wait: features.WaitState = features.WaitState()
+    conflict: features.ConflictState = features.ConflictState()
+    acceptance: features.Acceptance | None = None
     """Set from the moment that the task's proposal is held until its agent works again."""
-    discussion: parts.Discussion = parts.Discussion()
-    conversation: parts.ConversationState = parts.ConversationState()
-    extra_rounds: parts.ExtraRounds = parts.ExtraRounds()
-    control: parts.TaskControl = parts.TaskControl()
+    discussion: features.Discussion = features.Discussion()
+    conversation: features.ConversationState = features.ConversationState()
+    extra_rounds: features.ExtraRounds = features.ExtraRounds()
+    control: features.TaskControl = features.TaskControl()
 
     @property
     def why(self) -> Reason:
@@ -435,16 +435,16 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     prepare_runs: tuple[PrepareRun, ...] = ()
     """The latest runs of `prepare`. No rule of the fold reads them."""
 
-    switches: parts.Switches = parts.Switches()
-    submissions: parts.SubmissionState = parts.SubmissionState()
-    slots: parts.AgentSlots = parts.AgentSlots()
-    gate: parts.GateUse = parts.GateUse()
-    following: parts.Following = parts.Following()
-    inbox: parts.InboxState = parts.InboxState()
-    pauses: parts.PauseState = parts.PauseState()
-    closing: parts.Closing = parts.Closing()
+    switches: features.Switches = features.Switches()
+    submissions: features.SubmissionState = features.SubmissionState()
+    slots: features.AgentSlots = features.AgentSlots()
+    gate: features.GateUse = features.GateUse()
+    following: features.Following = features.Following()
+    inbox: features.InboxState = features.InboxState()
+    pauses: features.PauseState = features.PauseState()
+    closing: features.Closing = features.Closing()
     campaign: Campaign = Campaign()
-    membership: parts.Membership = parts.Membership()
+    membership: features.Membership = features.Membership()
 
     @property
     def waits_for_group(self) -> bool:

@@ -11,10 +11,7 @@ from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.globs import from_top, literal_glob, matches
-from codeconvoy.schemas.job.campaign.finder import quota_of
-from codeconvoy.schemas.job.delay_causes import noted
-from codeconvoy.schemas.job.parts import NEVER, Discussion
-from codeconvoy.schemas.job.rules import with_rules
+from codeconvoy.schemas.job.campaign_finder import quota_of
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
     NO_TURN,
@@ -27,6 +24,9 @@ from codeconvoy.schemas.job.state import (
     is_current,
     merge_role,
 )
+from codeconvoy.schemas.job.state_parts.delay_causes import noted
+from codeconvoy.schemas.job.state_parts.features import NEVER, Discussion
+from codeconvoy.schemas.job.user_rules import with_rules
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride

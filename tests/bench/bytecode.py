@@ -9,8 +9,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from tests.bench.figures import Figure, Wrong
 from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.user import COMMAND_SECONDS

@@ -14,8 +14,8 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.schemas.results import Found, Worked
 from codeconvoy.schemas.tasks import FindWork, Task
+from codeconvoy.workers.campaigns.task_split import MIN_SIZE, share_out
 from codeconvoy.workers.runtime.projection.job_layout import dump
-from codeconvoy.workers.tasks.checks.finder.task_split import MIN_SIZE, share_out
 from tests.bench.figures import Figure, Wrong
 from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.user import User

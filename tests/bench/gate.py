@@ -17,8 +17,8 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from codeconvoy.workers.campaigns.task_split import MIN_SIZE
 from codeconvoy.workers.ecosystems.project import REPORT_FILE
-from codeconvoy.workers.tasks.checks.finder.task_split import MIN_SIZE
 from tests.bench.figures import Figure, Wrong
 from tests.bench.real_projects import SLOW_SUITE, Project
 from tests.bench.testbed import BenchTestbed, descendants_cpu

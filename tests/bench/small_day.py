@@ -14,7 +14,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, read_defaults, render_defaults
-from codeconvoy.workers.isolation.sandbox.bubblewrap import CHECKOUT_PATH
+from codeconvoy.workers.sandbox.bubblewrap import CHECKOUT_PATH
 from tests.bench.figures import Figure, Wrong
 from tests.bench.real_projects import PROJECTS, Project
 from tests.bench.testbed import BenchTestbed

@@ -10,7 +10,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions.send_request import request
 from codeconvoy.orchestrator.fleet.client_records import write
-from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.agents import campaign_agent, typing_agent

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.schemas.events import ContextStale, EventType
-from codeconvoy.schemas.job.test_paths import test_path_for
+from codeconvoy.schemas.job.reviews.test_paths import test_path_for
 from tests.support.agents.gated_agent import Gates
 from tests.support.agents.gated_agent import __file__ as program
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until

@@ -28,8 +28,8 @@ from codeconvoy.schemas import (
 )
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job import state
-from codeconvoy.schemas.job.campaign import progress
-from codeconvoy.schemas.job.written_tests import KeptTests
+from codeconvoy.schemas.job.reviews.written_tests import KeptTests
+from codeconvoy.schemas.job.state_parts import campaign_progress as progress
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.schemas.workspace import state as workspace_state

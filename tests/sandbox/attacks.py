@@ -8,7 +8,7 @@ import os
 import sys
 from dataclasses import dataclass
 
-from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.limits import Limits
 
 MIB = 1024**2
 PRELUDE = """

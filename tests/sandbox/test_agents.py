@@ -12,14 +12,14 @@ import pytest
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.coding.rounds.others_work import OthersWork
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
-from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
-from codeconvoy.workers.isolation.sandbox.session import Session
+from codeconvoy.workers.sandbox import sandbox as sandbox_module
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.sandbox.session import Session
 from tests.support.samples.git_repos import git
 from tests.support.worlds.checkout_world import CheckoutWorld
 from tests.support.worlds.task_world import a_task

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.sandbox.limits import Limits
 from tests.sandbox.attacks import LIMITS, PRELUDE, ROOMY, Attack, attacks_on_host
 from tests.sandbox.canaries import plant
 from tests.support.samples.directories import copy_of

@@ -6,18 +6,18 @@ from functools import partial
 
 import pytest
 
+from codeconvoy.workers.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.catalog import detect_kinds
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.prepared import build_caches
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.isolation.snapshots.snapshots import read_commit
-from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.prepared import build_caches
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
+from codeconvoy.workers.snapshots.snapshots import read_commit
 from tests.support.samples.git_repos import commit
 from tests.support.worlds.preparing import Project
 

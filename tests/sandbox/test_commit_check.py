@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.git.picks import pick
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.samples.git_repos import commit, git, repository
 
 pytestmark = pytest.mark.sandbox

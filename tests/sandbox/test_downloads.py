@@ -13,10 +13,10 @@ import pytest
 import trustme
 
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
-from codeconvoy.workers.isolation.sandbox import addresses, web_proxy
-from codeconvoy.workers.isolation.sandbox.downloads import DownloadRules
-from codeconvoy.workers.isolation.snapshots.update import with_edits
-from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
+from codeconvoy.workers.sandbox import addresses, web_proxy
+from codeconvoy.workers.sandbox.downloads import DownloadRules
+from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
+from codeconvoy.workers.snapshots.update import with_edits
 from tests.support.servers.registry import GO_MODULE, LOGIN, PASSWORD, serve_registry
 from tests.support.worlds.preparing import Project, plant
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.sandbox.limits import Limits
 from tests.support.samples.directories import copy_of
 from tests.support.worlds.sandboxed import run_sandboxed
 

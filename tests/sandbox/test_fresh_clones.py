@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from codeconvoy.workers.tasks.checks.commands.toolchain_builds import TOOLCHAIN_BUILDS
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.tasks.checks.whole_check import run_check
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.whole_check import run_check
 from tests.support.samples.git_repos import git, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.preparing import Project
@@ -79,7 +79,7 @@ def test_a_test_that_is_named_after_a_path_keeps_its_name(project: Project) -> N
 
 def test_a_toolchain_that_fails_to_build_itself_is_not_tried_for_each_run(project, monkeypatch, caplog):
     broken = replace(TOOLCHAIN_BUILDS[0], manifest="old.txt", list_parts="echo part", script="false")
-    monkeypatch.setattr("codeconvoy.workers.tasks.checks.snapshot_commands.TOOLCHAIN_BUILDS", [broken])
+    monkeypatch.setattr("codeconvoy.workers.checks.snapshot_commands.TOOLCHAIN_BUILDS", [broken])
     for _ in range(2):
         assert run(project, "true").has_passed
     assert caplog.text.count("is not kept") == 1

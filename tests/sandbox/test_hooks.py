@@ -7,14 +7,14 @@ import pytest
 
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.hooks.managers import MANAGERS, HookManager
+from codeconvoy.workers.checks.hooks.runner import HookRunner
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
-from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.hooks.managers import MANAGERS, HookManager
-from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.preparing import Project
 

@@ -16,8 +16,8 @@ import trustme
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.ecosystems.mirrors import Mirror, WebOrigin, basic_login
-from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
-from codeconvoy.workers.isolation.toolchains.web_access import WebAccess
+from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
+from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
 from tests.support.servers.registry import LOGIN, PASSWORD, WHEEL, wheel
 from tests.support.worlds.preparing import Project, plant
 

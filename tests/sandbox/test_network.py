@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox import addresses, web_proxy
-from codeconvoy.workers.isolation.sandbox.addresses import choose_address, is_public
-from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.sandbox import addresses, web_proxy
+from codeconvoy.workers.sandbox.addresses import choose_address, is_public
+from codeconvoy.workers.sandbox.forwarding import Forwarding
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
 
 CONNECT = """
 import json, os, socket, sys

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.limits import Limits
 from tests.support.runner.ordinary_user import UID
 from tests.support.samples.git_repos import repository
 from tests.support.worlds.sandboxed import run_sandboxed
@@ -78,7 +78,7 @@ def test_an_unsandboxed_worker_runs_commands_where_keyctl_is_refused() -> None:
 import asyncio
 import sys
 sys.path.append(sys.argv[1])
-from codeconvoy.workers.isolation.sandbox import limits, policy
+from codeconvoy.workers.sandbox import limits, policy
 from tests.support.worlds.sandboxed import run_sandboxed
 lenient = policy.SandboxPolicy(unsandboxed=True)
 outcome = asyncio.run(run_sandboxed("echo ran", str, limits.Limits(), policy=lenient))

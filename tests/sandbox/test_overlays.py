@@ -11,15 +11,15 @@ from functools import cache, partial
 
 import pytest
 
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.prepared import prepared
-from codeconvoy.workers.isolation.sandbox import opened_files
-from codeconvoy.workers.isolation.sandbox.limits import OVERLAY_FILES, Limits
-from codeconvoy.workers.isolation.sandbox.namespaces import Namespaces
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.prepared import prepared
+from codeconvoy.workers.sandbox import opened_files
+from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, Limits
+from codeconvoy.workers.sandbox.namespaces import Namespaces
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from tests.support.processes.fleets import until
 from tests.support.samples.git_repos import repository
 from tests.support.worlds.checkout_world import CheckoutWorld, shell

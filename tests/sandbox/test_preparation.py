@@ -9,14 +9,14 @@ from functools import partial
 import pytest
 
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
-from codeconvoy.workers.isolation.prepared import cache as prepared_cache
-from codeconvoy.workers.isolation.prepared import prepared
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.namespaces import Namespaces
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.prepared import cache as prepared_cache
+from codeconvoy.workers.prepared import prepared
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.namespaces import Namespaces
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from tests.support.worlds.preparing import Project, plant
 
 FILES = {"uv.lock": b"1\n", "src/a.py": b"good\n", "b.py": b"b\n", ".gitignore": b"deps/\n*.so\n"}

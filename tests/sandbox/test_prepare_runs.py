@@ -9,12 +9,12 @@ import threading
 import pytest
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.isolation.sandbox import addresses
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands import preparation
-from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.preflight.preflight import run_preflight
+from codeconvoy.workers.checks.runs import preparation
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox import addresses
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.worlds.preparing import Project, plant
 
 FILES = {"package.json": b"{}", "README.md": b"# Shop\n", "web/a.js": b"one\n", "web/deps.txt": b"one\n"}

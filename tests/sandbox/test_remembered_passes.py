@@ -14,20 +14,20 @@ from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Checked, Worked
+from codeconvoy.workers.checks import time_limits
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.preflight.preflight import run_preflight
+from codeconvoy.workers.checks.runs.passes import VALID_SECONDS, Reuse
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.gate import memory
+from codeconvoy.workers.gate.checker import SandboxChecker
+from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots, read_commit
-from codeconvoy.workers.tasks.checks import time_limits
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.passes import VALID_SECONDS, Reuse
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from codeconvoy.workers.tasks.checks.gate import memory
-from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
-from codeconvoy.workers.tasks.checks.gate.gate import Gate
-from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.tasks.checks.whole_check import run_check
+from codeconvoy.workers.snapshots.snapshots import Snapshots, read_commit
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.checkout_world import collect

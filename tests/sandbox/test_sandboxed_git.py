@@ -7,13 +7,13 @@ from unittest.mock import Mock
 import pytest
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit, UnreadableCheckout
-from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
-from codeconvoy.workers.isolation.sandbox import sandbox as sandboxes
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit, UnreadableCheckout
+from codeconvoy.workers.checkouts.side_work import find_side_work
+from codeconvoy.workers.sandbox import sandbox as sandboxes
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from tests.support.worlds.checkout_world import CheckoutWorld
 
 WORK = "git switch -qc mine; echo 2 > a; git commit -qam Two -m Why; echo 2 > b; git stash -q"

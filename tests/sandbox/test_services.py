@@ -10,17 +10,17 @@ import pytest
 
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.isolation.services import running as services_module
-from codeconvoy.workers.isolation.services.ready_made import MAX_SERVICES
-from codeconvoy.workers.isolation.services.running import SandboxServices
-from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile
-from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
-from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
+from codeconvoy.workers.sandbox import sandbox as sandbox_module
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.sandbox.services import running as services_module
+from codeconvoy.workers.sandbox.services.ready_made import MAX_SERVICES
+from codeconvoy.workers.sandbox.services.running import SandboxServices
+from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile
+from codeconvoy.workers.sandbox.toolchains.toolchains import Toolchains
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.sandboxed import run_sandboxed
 

@@ -8,14 +8,14 @@ from codeconvoy.orchestrator.fleet.connection import redactor_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.isolation.toolchains.shared_files import (
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.preflight.preflight import run_preflight
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox.toolchains.shared_files import (
     MAX_SHARED_BYTES,
     SharedFile,
     read_shared_files,
 )
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.worlds.preparing import Project, plant
 
 SECRET = "canary-4711-of-ann"

@@ -10,7 +10,7 @@ import pytest
 from codeconvoy.orchestrator.admin.operations.doctor import describe_view
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.isolation.toolchains import toolchains
+from codeconvoy.workers.sandbox.toolchains import toolchains
 from tests.support.worlds.preparing import Project, plant
 
 SECRET = "canary-4711"

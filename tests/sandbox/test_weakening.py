@@ -17,14 +17,14 @@ from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.gate.checker import SandboxChecker
+from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
-from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
-from codeconvoy.workers.tasks.checks.gate.gate import Gate
-from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
+from codeconvoy.workers.snapshots.snapshots import Snapshots
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.samples.git_repos import git, repository
 from tests.support.samples.weakening_cases import GO, PYTEST, VITEST
@@ -37,7 +37,7 @@ LIMIT_SECONDS = 600
 @pytest.fixture(autouse=True)
 def no_toolchain_builds(monkeypatch):
     """The check of the Go project brings its own build of the standard library."""
-    monkeypatch.setattr("codeconvoy.workers.tasks.checks.snapshot_commands.TOOLCHAIN_BUILDS", ())
+    monkeypatch.setattr("codeconvoy.workers.checks.snapshot_commands.TOOLCHAIN_BUILDS", ())
 
 
 class Shop:

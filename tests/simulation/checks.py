@@ -11,7 +11,7 @@ from codeconvoy.schemas.events import Event, Strategy
 from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Dispatch
-from codeconvoy.schemas.job.waits import next_wait
+from codeconvoy.schemas.job.timing.waits import next_wait
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobFinished, JobStatus, RoundAnswered
 from codeconvoy.schemas.job_updates import JobEnded, JobUpdate
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed

@@ -39,12 +39,12 @@ from codeconvoy.workers.runtime.projection.projector import (
 )
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
-from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
-from codeconvoy.workers.tasks.agents.contexts import ContextReader
-from codeconvoy.workers.tasks.agents.executor import AgentTasks
-from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.agent_work.context_agent import ContextAgent
+from codeconvoy.workers.tasks.agent_work.contexts import ContextReader
+from codeconvoy.workers.tasks.agent_work.executor import AgentTasks
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from codeconvoy.workers.tasks.merges.executor import MergeTasks
+from codeconvoy.workers.tasks.merge_work.executor import MergeTasks
 from codeconvoy.workers.tasks.task_handler import Executor
 from tests.simulation.change_feed import SimChangeFeed
 from tests.simulation.loop import SimulationLoop

@@ -17,11 +17,11 @@ from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
-from codeconvoy.workers.tasks.checks.gate.gate import Gate
-from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.checks.time_limits import PATIENCE_SECONDS
+from codeconvoy.workers.checks.time_limits import PATIENCE_SECONDS
+from codeconvoy.workers.gate.checker import CheckRequest
+from codeconvoy.workers.gate.evidence import CheckRun
+from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from tests.simulation.gate_project import (
     LIMIT_SECONDS,
     Outage,

@@ -10,9 +10,9 @@ from enum import Enum
 from random import Random
 
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
-from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
+from codeconvoy.workers.checks.runs.outcome import Prerequisite
+from codeconvoy.workers.gate.checker import CheckRequest
+from codeconvoy.workers.gate.evidence import CheckRun
 from tests.support.worlds.gate_world import report_of
 
 LIMIT_SECONDS = 900

@@ -20,15 +20,15 @@ from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.gate.checker import CheckRequest
+from codeconvoy.workers.gate.evidence import CheckRun
+from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.contents import changed_since
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
-from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
-from codeconvoy.workers.tasks.checks.gate.gate import Gate
-from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.git.workspace_access import PEOPLE, files_after
+from codeconvoy.workers.tasks.git_work.workspace_access import PEOPLE, files_after
 from codeconvoy.workers.tasks.task_handler import Executor
 from tests.simulation.fleet import SimulatedFleet
 from tests.simulation.loop import SimulationLoop

@@ -7,7 +7,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, JobSpec, OnMove, Pipeline, TaskKind, TaskSpec
 from codeconvoy.schemas.votes import PERSON
 from tests.simulation.stubs import Moods, Repository

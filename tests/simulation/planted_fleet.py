@@ -23,11 +23,11 @@ from codeconvoy.schemas.workspace import landing
 from codeconvoy.schemas.workspace.landing import IGNORED, Verdict
 from codeconvoy.schemas.workspace.state import OPEN, Round, Workspace
 from codeconvoy.workers.detector.answers import fact_of
+from codeconvoy.workers.gate.evidence import Evidence
+from codeconvoy.workers.gate.search import RunChecks, SendBack
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.runtime.projection.contents import Blobs, Contents
 from codeconvoy.workers.runtime.projection.task_records import TaskRecords
-from codeconvoy.workers.tasks.checks.gate.evidence import Evidence
-from codeconvoy.workers.tasks.checks.gate.search import RunChecks, SendBack
 from tests.simulation.world import NEVER
 
 _fold, _settle = landing.fold, landing._settle
@@ -126,12 +126,12 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
         ["_nothing_open", "_line"],
     ),
     "needs ignored": FleetBug(
-        {"codeconvoy.schemas.job.needs.unmet_needs": lambda job, state: ()}, ["_needs"]
+        {"codeconvoy.schemas.job.scheduling.needs.unmet_needs": lambda job, state: ()}, ["_needs"]
     ),
     "batch lands out of turn": FleetBug(
         {
             "codeconvoy.schemas.workspace.gate.is_in_turn": lambda gate, stamp, head: True,
-            "codeconvoy.workers.tasks.checks.gate.gate.Gate._is_current": AsyncMock(return_value=True),
+            "codeconvoy.workers.gate.gate.Gate._is_current": AsyncMock(return_value=True),
         },
         ["_gate"],
         world="gate",
@@ -140,7 +140,7 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
         {"codeconvoy.schemas.gate_records.Stamp.is_green": True}, ["_gate"], world="gate"
     ),
     "blame without checking the head": FleetBug(
-        {"codeconvoy.workers.tasks.checks.gate.search._judge_first": blame_for_two_failures},
+        {"codeconvoy.workers.gate.search._judge_first": blame_for_two_failures},
         ["_gate"],
         world="gate",
     ),
@@ -151,7 +151,7 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     ),
     "quorum of one": FleetBug(
         {
-            "codeconvoy.schemas.job.review.decide": lambda ballots, quorum, _, is_vetoed: decide(
+            "codeconvoy.schemas.job.reviews.review.decide": lambda ballots, quorum, _, is_vetoed: decide(
                 ballots, min(quorum, 1), False
             )
         },

@@ -14,8 +14,8 @@ from random import Random
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.job.reviews.test_paths import test_path_for
 from codeconvoy.schemas.job.state import GIT_ROLE
-from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.proposals import Carried, Edit, Listed, ProposalPayload, Proposed, WorkspaceOpened
 from codeconvoy.schemas.results import Checked, Imported, Published, Tested, Worked
 from codeconvoy.schemas.roles import RoleKind
@@ -34,8 +34,8 @@ from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.git.contents import is_in_git
 from codeconvoy.workers.merge.regions import PartialMerge
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Workspaces
-from codeconvoy.workers.tasks.git.revert import revert
-from codeconvoy.workers.tasks.git.workspace_access import PEOPLE, WorkspaceAccess, files_after
+from codeconvoy.workers.tasks.git_work.revert import revert
+from codeconvoy.workers.tasks.git_work.workspace_access import PEOPLE, WorkspaceAccess, files_after
 
 Repository = Mapping[str, Mapping[str, bytes]]
 """Contents by path, by commit. Each commit follows the one before."""

@@ -12,7 +12,7 @@ from itertools import chain, islice
 from pathlib import PurePosixPath
 from platform import python_version
 
-from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.roles import RoleKind

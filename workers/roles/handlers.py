@@ -11,13 +11,17 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, RedisMaps
+from codeconvoy.workers.campaigns.runner import SandboxFinders
+from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent import CodingAgent
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.gate.checker import SandboxChecker
+from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.gate.quotas import QuotaRule
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
-from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
 from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
@@ -28,26 +32,22 @@ from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from codeconvoy.workers.runner.executor import RunnerTasks
+from codeconvoy.workers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.runtime.bus.protocol import Bus, Reader
 from codeconvoy.workers.runtime.bus.tracing import Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
-from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
-from codeconvoy.workers.tasks.agents.contexts import ContextReader
-from codeconvoy.workers.tasks.agents.executor import AgentTasks
-from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
-from codeconvoy.workers.tasks.checks.executor import RunnerTasks
-from codeconvoy.workers.tasks.checks.finder.runner import SandboxFinders
-from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
-from codeconvoy.workers.tasks.checks.gate.gate import Gate
-from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
-from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.checks.sandbox_tasks import SandboxTasks
-from codeconvoy.workers.tasks.git.executor import GitTasks
-from codeconvoy.workers.tasks.git.publish_pull_request import Describe
-from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
+from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.tasks.agent_work.context_agent import ContextAgent
+from codeconvoy.workers.tasks.agent_work.contexts import ContextReader
+from codeconvoy.workers.tasks.agent_work.executor import AgentTasks
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.git_work.executor import GitTasks
+from codeconvoy.workers.tasks.git_work.publish_pull_request import Describe
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from codeconvoy.workers.tasks.merges.executor import MergeTasks
+from codeconvoy.workers.tasks.merge_work.executor import MergeTasks
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler
 

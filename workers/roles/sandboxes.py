@@ -2,10 +2,10 @@
 
 import os
 
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains, find_toolchains
+from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.toolchains.toolchains import Toolchains, find_toolchains
 
 
 def toolchains_of(sandbox: SandboxSettings) -> Toolchains:

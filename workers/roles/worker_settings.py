@@ -9,8 +9,8 @@ from pathlib import Path
 
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.workers.git.identity_settings import IdentitySettings
-from codeconvoy.workers.isolation.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
+from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Undecodable
-from codeconvoy.schemas.job.waits import GRACE_SECONDS
+from codeconvoy.schemas.job.timing.waits import GRACE_SECONDS
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import JOB_HEADER

@@ -41,7 +41,7 @@ from codeconvoy.schemas.errors import (
     Unencodable,
 )
 from codeconvoy.schemas.events import Usage
-from codeconvoy.schemas.job.delay_causes import cause_of
+from codeconvoy.schemas.job.state_parts.delay_causes import cause_of
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import (
     NOT_QUEUED,

@@ -8,10 +8,10 @@ from codeconvoy.orchestrator.actions.project.local_commands import check_setup_o
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.whole_check import run_check
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.whole_check import run_check
+from codeconvoy.workers.sandbox.command_log import CommandLog
 
 
 def check_commit(

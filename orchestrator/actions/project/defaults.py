@@ -19,7 +19,7 @@ from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.named_checks import ProjectCheck, check_commands, validate_named_checks
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.isolation.services.ready_made import service_problems
+from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 FILE_NAME = "convoy.toml"
 MAX_BYTES = 64 * 1024

@@ -17,8 +17,8 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.ecosystems.repository import Layout, Project, detect_layout, join_commands
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 DEFAULT_BUDGET = 20.0
 """The proposed budget of each job, in dollars."""

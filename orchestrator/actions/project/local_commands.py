@@ -3,11 +3,11 @@
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree, read_commit
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.roles.sandboxes import preparations_of
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_commit
 
 
 def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:

@@ -9,7 +9,7 @@ import yaml
 
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.isolation.services.ready_made import (
+from codeconvoy.workers.sandbox.services.ready_made import (
     POSTGRES_PREFIX,
     SCHEMES,
     VARIABLE,

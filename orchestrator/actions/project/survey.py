@@ -6,13 +6,13 @@ from codeconvoy.orchestrator.actions.project.local_commands import local_tree
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.campaign_records import Demand, Share
 from codeconvoy.schemas.errors import BadInput, UnreadableFinder
-from codeconvoy.schemas.job.campaign.finder import finder_of
+from codeconvoy.schemas.job.campaign_finder import finder_of
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.problems import Problem
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.campaigns.runner import SandboxFinders
+from codeconvoy.workers.campaigns.task_split import share_out
 from codeconvoy.workers.roles.sandboxes import preparations_of
-from codeconvoy.workers.tasks.checks.finder.runner import SandboxFinders
-from codeconvoy.workers.tasks.checks.finder.task_split import share_out
+from codeconvoy.workers.sandbox.command_log import CommandLog
 
 
 @dataclass(frozen=True, slots=True)

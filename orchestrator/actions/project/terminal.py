@@ -13,7 +13,7 @@ import termios
 import tty
 from collections.abc import Iterator
 
-from codeconvoy.workers.isolation.sandbox.sandbox import Stdio
+from codeconvoy.workers.sandbox.sandbox import Stdio
 
 STANDARD: Stdio = (0, 1, 2)
 _CHUNK = 64 * 1024

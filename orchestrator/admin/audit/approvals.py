@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.gate_records import Basis
-from codeconvoy.schemas.job.earlier_votes import veto_in
+from codeconvoy.schemas.job.reviews.earlier_votes import veto_in
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import AcceptSpec

@@ -20,7 +20,7 @@ from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, open_source
 from codeconvoy.workers.git.trees import files_of, is_utf8
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
-from codeconvoy.workers.tasks.git.workspace_access import files_after
+from codeconvoy.workers.tasks.git_work.workspace_access import files_after
 
 
 async def audit_commits(

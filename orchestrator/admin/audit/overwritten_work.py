@@ -14,7 +14,7 @@ from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.file_history import FileVersion
 from codeconvoy.workers.runtime.projection.protocol import Change
-from codeconvoy.workers.tasks.agents.concurrent_work import read_concurrent_work, steps_of
+from codeconvoy.workers.tasks.agent_work.concurrent_work import read_concurrent_work, steps_of
 
 ReadProposal = Callable[[int], Awaitable[Proposed | None]]
 """Returns the proposal at an offset; None if it was erased."""

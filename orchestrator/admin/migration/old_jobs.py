@@ -11,8 +11,8 @@ from codeconvoy.orchestrator.admin.migration.old_records import OldFact
 from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.reviews.test_paths import test_path_for
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE
-from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.job_facts import (
     CallBegun,
     CallEnded,

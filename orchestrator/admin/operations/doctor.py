@@ -33,16 +33,16 @@ from codeconvoy.orchestrator.fleet.connection import (
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.isolation.sandbox.bubblewrap import system_files
-from codeconvoy.workers.isolation.sandbox.host_view import interpreter_directories
-from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
-from codeconvoy.workers.isolation.toolchains.programs import outermost
-from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.sandboxes import toolchains_of
 from codeconvoy.workers.run_program import run_program
 from codeconvoy.workers.run_ruff import run_ruff
+from codeconvoy.workers.sandbox.bubblewrap import system_files
+from codeconvoy.workers.sandbox.host_view import interpreter_directories
+from codeconvoy.workers.sandbox.sandbox import bubblewrap
+from codeconvoy.workers.sandbox.toolchains.programs import outermost
+from codeconvoy.workers.sandbox.toolchains.toolchains import Toolchains
 
 GIT_AT_LEAST = (2, 31)
 LITTLE_DISK = 1024**3

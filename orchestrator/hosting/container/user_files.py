@@ -12,8 +12,8 @@ from pathlib import Path
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.ecosystems.catalog import gather
-from codeconvoy.workers.isolation.toolchains.shared_files import split_entry
-from codeconvoy.workers.isolation.toolchains.toolchains import CERTIFICATE_VARIABLES
+from codeconvoy.workers.sandbox.toolchains.shared_files import split_entry
+from codeconvoy.workers.sandbox.toolchains.toolchains import CERTIFICATE_VARIABLES
 
 HOME = Path("/home/.convoy")
 

@@ -18,11 +18,11 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import WORKTREES
 from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, LOGS, is_fleets_own, make_private
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.checks.runs.passes import remove_passes
+from codeconvoy.workers.checks.runs.timings import remove_timings
 from codeconvoy.workers.git.source import mirror_of, remove_mirror
-from codeconvoy.workers.isolation.prepared.cache import RESULT_NAME, PreparedCache
-from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over, scratch_directories
-from codeconvoy.workers.tasks.checks.commands.passes import remove_passes
-from codeconvoy.workers.tasks.checks.commands.timings import remove_timings
+from codeconvoy.workers.prepared.cache import RESULT_NAME, PreparedCache
+from codeconvoy.workers.sandbox.scratch import discard_tree, remove_left_over, scratch_directories
 
 MAX_LOG_BYTES = 10 * 2**20
 UNUSED_SECONDS = 30 * 24 * 3600

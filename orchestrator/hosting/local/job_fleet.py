@@ -110,7 +110,7 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
 
 def _check_sandbox(settings: Settings, spec: JobSpec, known: Mapping[str, Role]) -> None:
     """Raise `Unavailable` if a job needs a sandbox, and this machine can't make one."""
-    from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
+    from codeconvoy.workers.sandbox.sandbox import bubblewrap
 
     has_agents = any(known[name].provider == CODING_AGENT for name in roles_asked(spec))
     has_commands = spec.check or spec.until or (spec.prepare and spec.preflight)

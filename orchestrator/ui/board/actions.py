@@ -36,7 +36,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_log import CommandLog
 
 MAX_QUOTED_CHARS = 300
 

@@ -5,7 +5,7 @@ import sys
 
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.schemas.excerpts import without_colours
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_log import CommandLog
 
 LINES_SHOWN = 20
 

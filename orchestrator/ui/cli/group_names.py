@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli.common import Output, terminal_control, with_fleet
-from codeconvoy.schemas.job.group import NAME
+from codeconvoy.schemas.job.scheduling.group import NAME
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands

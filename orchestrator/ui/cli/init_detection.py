@@ -9,13 +9,13 @@ from codeconvoy.orchestrator.actions.project.services import detect_services
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import stderr
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.checks.hooks.managers import MANAGERS
+from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS
+from codeconvoy.workers.checks.runs.outcome import Prerequisite
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.isolation.services.ready_made import preset_of
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
-from codeconvoy.workers.tasks.checks.hooks.managers import MANAGERS
-from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox.services.ready_made import preset_of
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 
 def with_services_and_hooks(

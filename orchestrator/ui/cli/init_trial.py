@@ -16,16 +16,16 @@ from codeconvoy.orchestrator.ui.cli.command_text import abridged_log, readable
 from codeconvoy.orchestrator.ui.cli.common import stderr
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.checks.diagnosis import declared_packages
+from codeconvoy.workers.checks.hooks.managers import manager_of
+from codeconvoy.workers.checks.hooks.runner import HookRunner, with_hook_trial
+from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
+from codeconvoy.workers.checks.runs.outcome import OUTPUT_CHARS
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, join_commands
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.tasks.checks.commands.outcome import OUTPUT_CHARS
-from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.hooks.managers import manager_of
-from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
-from codeconvoy.workers.tasks.checks.preflight.diagnosis import declared_packages
-from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _MISSING_PACKAGES = gather(lambda ecosystem: ecosystem.missing_packages)
 

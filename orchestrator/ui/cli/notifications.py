@@ -24,7 +24,7 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.person_requests import request_of_pilot, request_of_task
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job.group import needs_command
+from codeconvoy.schemas.job.scheduling.group import needs_command
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_updates import RequestKind
 from codeconvoy.workers.backoff import sleep_unless

@@ -24,7 +24,7 @@ from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
 from codeconvoy.orchestrator.ui.cli.watching import exit_with, offer_review, show_to_end
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.job.preflight import needs_confirmation
+from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 

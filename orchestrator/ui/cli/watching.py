@@ -46,8 +46,8 @@ from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.orchestrator.views.waiting import normal_wait
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
-from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.disk_space import ignoring_full_disk
 

@@ -48,11 +48,11 @@ from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.reviews.written_tests import KeptTests
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.written_tests import KeptTests
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
+from codeconvoy.workers.sandbox.sandbox import bubblewrap
 
 HERE = Path(__file__).resolve().parent
 """This directory. Its data files exist only in a clone of the project."""

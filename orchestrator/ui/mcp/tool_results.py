@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.result_goals import most_urgent
 from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.errors import BadInput, ConvoyError
-from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.redact import Redact
 

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
-from codeconvoy.schemas.job.campaign.progress import Campaign
+from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.problems import Problem
 

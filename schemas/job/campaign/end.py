@@ -4,10 +4,10 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.findings import count_silenced
 from codeconvoy.schemas.job.campaign.accepted import why_accepted_may_hide
-from codeconvoy.schemas.job.campaign.finder import finder_of
 from codeconvoy.schemas.job.campaign.memory import why_resisted
 from codeconvoy.schemas.job.campaign.task_goal import count_of, describe_left
 from codeconvoy.schemas.job.campaign.tasks import demand_of, why_stopped
+from codeconvoy.schemas.job.campaign_finder import finder_of
 from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobStatus

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.campaign_records import Demand, Share, ShareAttempt
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.campaign.finder import finder_of
 from codeconvoy.schemas.job.campaign.groundwork import (
     awaits_groundwork,
     groundwork_work,
@@ -18,7 +17,11 @@ from codeconvoy.schemas.job.campaign.groundwork import (
     why_no_groundwork,
 )
 from codeconvoy.schemas.job.campaign.memory import why_resisted
-from codeconvoy.schemas.job.campaign.progress import (
+from codeconvoy.schemas.job.campaign.task_goal import count_of, goal_of, groundwork_goal
+from codeconvoy.schemas.job.campaign_finder import finder_of
+from codeconvoy.schemas.job.reviews.stages import GOAL
+from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.state_parts.campaign_progress import (
     Campaign,
     CountPoint,
     Miscount,
@@ -28,9 +31,6 @@ from codeconvoy.schemas.job.campaign.progress import (
     follow_trend,
     with_point,
 )
-from codeconvoy.schemas.job.campaign.task_goal import count_of, goal_of, groundwork_goal
-from codeconvoy.schemas.job.stages import GOAL
-from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec

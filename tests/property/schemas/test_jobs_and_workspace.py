@@ -16,7 +16,7 @@ from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.step import Dispatch, Propose, Say
-from codeconvoy.schemas.job.waits import due_facts
+from codeconvoy.schemas.job.timing.waits import due_facts
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
     CommandSubmitted,

@@ -20,6 +20,9 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Terms, Unmerged
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
@@ -27,14 +30,11 @@ from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.detector.answers import merge_task_of
-from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.redact import PATTERN_REDACTOR
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.tasks.merges.executor import MergeTasks
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.tasks.merge_work.executor import MergeTasks
 from tests.support.agents import contexts
 from tests.support.samples.git_repos import git, tree_of
 from tests.support.worlds.checkout_world import CheckoutWorld, shell

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
-from codeconvoy.workers.isolation.toolchains import toolchains
+from codeconvoy.workers.sandbox.sandbox import bubblewrap
+from codeconvoy.workers.sandbox.toolchains import toolchains
 from tests.support.runner.needs import BY_FIXTURE, BY_SUITE, NEEDS, PRODUCT
 from tests.support.runner.search_path import missing_programs, program_folder, search_path
 

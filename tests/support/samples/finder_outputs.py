@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from codeconvoy.workers.tasks.checks.finder.listed_problems import FinderRun, ProblemList, read_listing
+from codeconvoy.workers.campaigns.listed_problems import FinderRun, ProblemList, read_listing
 
 OUTPUTS = json.loads((Path(__file__).parents[2] / "data" / "finder_outputs.json").read_text(encoding="utf-8"))
 PACKAGES = {"packages/cart": "@shop/basket", "packages/tax": "tax"}

@@ -12,9 +12,9 @@ from codeconvoy.schemas.job_spec import Pipeline
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, FindWork, ImportWork, PublishWork, Task
-from codeconvoy.workers.tasks.checks.finder.census import Census
-from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
-from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
+from codeconvoy.workers.campaigns.census import Census
+from codeconvoy.workers.campaigns.listed_problems import ProblemList
+from codeconvoy.workers.campaigns.task_split import answer_demand
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 

@@ -6,11 +6,11 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.checkouts.moving import Moved
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.checkouts.moving import Moved
 from tests.support.fakes.host_git import HostGit
 from tests.support.samples.git_repos import git, repository
 from tests.support.worlds.git_world import GitWorld

@@ -11,19 +11,19 @@ from typing import Any
 from msgspec.structs import replace
 
 from codeconvoy.schemas.gate_records import CheckOutcome, GateSettings, HeadChecked
-from codeconvoy.schemas.job.gate import gate_task
+from codeconvoy.schemas.job.branch.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.schemas.workspace.state import GateState
-from codeconvoy.workers.tasks.checks.commands.junit import JunitReport, ReportedTest
-from codeconvoy.workers.tasks.checks.executor import RunnerTasks
-from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun
-from codeconvoy.workers.tasks.checks.gate.gate import Gate
-from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest
+from codeconvoy.workers.gate.checker import CheckRequest
+from codeconvoy.workers.gate.evidence import CheckRun
+from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.runner.executor import RunnerTasks
 from tests.simulation.loop import SimulationLoop
 from tests.support.fakes.workspaces import NAME
 from tests.support.worlds.task_world import Files, TaskWorld

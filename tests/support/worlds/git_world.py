@@ -31,8 +31,8 @@ from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
-from codeconvoy.workers.tasks.git.executor import GitTasks
-from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.git_work.executor import GitTasks
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
 

@@ -21,7 +21,7 @@ from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
+from codeconvoy.workers.snapshots.snapshots import Snapshots
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving
 
 ROLE = "coder"

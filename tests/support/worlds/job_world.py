@@ -6,10 +6,10 @@ from typing import Any, TypeVar
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Tried
 from codeconvoy.schemas.job.fold import fold
+from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Command, Dispatch, Propose, Say, strategies_for
-from codeconvoy.schemas.job.voting import awaits_vote
-from codeconvoy.schemas.job.waits import due_facts, next_wait
+from codeconvoy.schemas.job.timing.waits import due_facts, next_wait
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
     CloseAnswered,

@@ -49,11 +49,11 @@ from codeconvoy.workers.runtime.projection.projector import (
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
 from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore
-from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
-from codeconvoy.workers.tasks.agents.contexts import ContextReader
-from codeconvoy.workers.tasks.agents.executor import AgentTasks
+from codeconvoy.workers.tasks.agent_work.context_agent import ContextAgent
+from codeconvoy.workers.tasks.agent_work.contexts import ContextReader
+from codeconvoy.workers.tasks.agent_work.executor import AgentTasks
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from codeconvoy.workers.tasks.merges.executor import MergeTasks
+from codeconvoy.workers.tasks.merge_work.executor import MergeTasks
 from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.fakes.blobs import MemoryBlobs
 from tests.support.fakes.bus import MemoryBus

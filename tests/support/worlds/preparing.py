@@ -7,21 +7,21 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.proposals import LeftOut
+from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.rounds.drafts import collect_unfinished
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
-from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
-from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
-from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox.forwarding import Forwarding
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
+from codeconvoy.workers.snapshots.snapshots import Snapshots
 from tests.support.worlds.checkout_world import CheckoutWorld
 
 

@@ -1,10 +1,10 @@
 """Runs a command in a sandbox of its own, as a check runs, but on files that are no snapshot."""
 
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.policy import STRICT
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox
-from codeconvoy.workers.tasks.checks.commands.reported_tests import run_tests
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
+from codeconvoy.workers.checks.runs.reported_tests import run_tests
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.policy import STRICT
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
 
 
 async def run_sandboxed(

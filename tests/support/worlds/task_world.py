@@ -20,7 +20,7 @@ from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.workers.agents.contract import Agent
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from codeconvoy.workers.tasks.merges.executor import MergeTasks
+from codeconvoy.workers.tasks.merge_work.executor import MergeTasks
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler
 from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces

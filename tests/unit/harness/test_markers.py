@@ -6,9 +6,9 @@ import shutil
 
 import pytest
 
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
 from tests.support.runner.markers import needs_of
 from tests.support.worlds.sandboxed import run_sandboxed
 

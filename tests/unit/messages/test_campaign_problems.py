@@ -2,8 +2,8 @@ import pytest
 
 from codeconvoy.schemas.campaign_records import Demand
 from codeconvoy.schemas.job.campaign.task_goal import goal_of
-from codeconvoy.workers.tasks.checks.finder.census import Census
-from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
+from codeconvoy.workers.campaigns.census import Census
+from codeconvoy.workers.campaigns.task_split import answer_demand
 from tests.support.samples.finder_outputs import OUTPUTS, read_recorded
 from tests.support.worlds.job_world import spec
 

@@ -5,8 +5,8 @@ import pytest
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.findings import for_record
 from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.campaigns.verdicts import ClaimedChange, judge_change
 from codeconvoy.workers.coding.wording.first_message import campaign_notice
-from codeconvoy.workers.tasks.checks.finder.verdicts import ClaimedChange, judge_change
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.silencing import find_silencing
 from tests.support.worlds.campaign_world import CampaignWorld, census_of

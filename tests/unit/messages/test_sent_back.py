@@ -13,7 +13,7 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.schemas.job.gate import check_feedback
+from codeconvoy.schemas.job.branch.gate import check_feedback
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.reasons import FailsAtGate, NotApproved, as_feedback
@@ -22,20 +22,20 @@ from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.agents.contract import EarlierWork, Intent
 from codeconvoy.workers.agents.model.prompts import build
+from codeconvoy.workers.checks.hooks.runner import HookResult
+from codeconvoy.workers.checks.runs.causes import find_cause
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite, end_of
+from codeconvoy.workers.checks.time_limits import describe_overdue
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.messages import background_message, loop_message
+from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
+from codeconvoy.workers.gate.rejections import rejection_of
+from codeconvoy.workers.gate.search import SendBack
 from codeconvoy.workers.git.commit_text import message_from, title_of
-from codeconvoy.workers.tasks.checks.commands.causes import find_cause
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome, Prerequisite, end_of
-from codeconvoy.workers.tasks.checks.gate.evidence import CheckRun, Doubt, Evidence
-from codeconvoy.workers.tasks.checks.gate.rejections import rejection_of
-from codeconvoy.workers.tasks.checks.gate.search import SendBack
-from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
-from codeconvoy.workers.tasks.checks.time_limits import describe_overdue
 from tests.support.agents import contexts
 from tests.support.agents.agent_rounds import Agent, follow
 

@@ -10,10 +10,10 @@ from tests.support.pages import ROOT
 
 KINDS = {kind.__name__ for kind in get_args(Work)}
 DISPATCH = {
-    ("agents/executor.py", "execute"),
-    ("checks/executor.py", "execute"),
-    ("git/executor.py", "execute"),
-    ("merges/executor.py", "execute"),
+    ("agent_work/executor.py", "execute"),
+    ("runner/executor.py", "execute"),
+    ("git_work/executor.py", "execute"),
+    ("merge_work/executor.py", "execute"),
     ("model/prompts.py", "_first_prompt"),  # `Agent` has one method for all work, so a model dispatches here
 }
 

@@ -4,8 +4,8 @@ import json
 from pathlib import PurePosixPath
 
 from codeconvoy.workers.coding.programs.presets import Instructions, Preset
-from codeconvoy.workers.isolation.sandbox.directory import Directory
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 MAX_ARGUMENT_BYTES = 100_000
 """Linux allows 128 KiB."""

@@ -14,14 +14,14 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.presets import Preset, preset_of, presets
 from codeconvoy.workers.coding.programs.subscriptions import Subscription, uses_subscription, vendor_servers
-from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.isolation.toolchains.programs import (
+from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform, cloud_of
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.sandbox.toolchains.programs import (
     SYSTEM,
     holds_home,
     installation_of,
     interpreter_of,
 )
-from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform, cloud_of
 
 MEGABYTE = 1024**2
 OWN_OPTIONS: Mapping[str, tuple[str, str]] = {

@@ -18,7 +18,7 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.coding.programs.agent_settings import read_settings
 from codeconvoy.workers.coding.programs.presets import Login, Personal
 from codeconvoy.workers.coding.programs.program import AgentProgram
-from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.directory import Directory
 
 MAX_PERSONAL_BYTES = 200 * 1024**2
 _LEFT_OUT = re.compile(

@@ -20,9 +20,9 @@ from codeconvoy.workers.coding.rounds.reviewing import add_tests, review
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.wording.plan_format import parse_plan, plan_message
 from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
-from codeconvoy.workers.tasks.agents.executor import TaskAgent
-from codeconvoy.workers.tasks.agents.proposals import proposal_of
-from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.agent_work.executor import TaskAgent
+from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.held_proposals import HeldChange
 
 MAX_UNPAID_JOBS = 100

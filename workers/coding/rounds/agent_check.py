@@ -17,14 +17,12 @@ from cachetools import LRUCache
 
 from codeconvoy.schemas.gate_records import FLAKY_CHECK, CheckOutcome
 from codeconvoy.schemas.named_checks import check_commands, shell_line
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
-from codeconvoy.workers.tasks.checks.blame import Blame, investigate
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.commands.running import RunningCommands
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.tasks.checks.time_limits import (
+from codeconvoy.workers.checks.blame import Blame, investigate
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.runs.running import RunningCommands
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.time_limits import (
     OVERDUE_FACTOR,
     describe_overdue,
     is_much_cheaper,
@@ -32,7 +30,9 @@ from codeconvoy.workers.tasks.checks.time_limits import (
     overdue_after,
     time_after_turn,
 )
-from codeconvoy.workers.tasks.checks.whole_check import run_check
+from codeconvoy.workers.checks.whole_check import run_check
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange, with_edits
 from codeconvoy.workers.tasks.run_while import run_while
 
 RUNS_FOR_BLAME = 3

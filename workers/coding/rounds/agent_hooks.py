@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.workspace.protection import protected_paths
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.coding.turns.agent_run import Objection
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.isolation.snapshots.path_rules import stays_inside
-from codeconvoy.workers.isolation.snapshots.update import FileChange, with_edits
-from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
+from codeconvoy.workers.snapshots.path_rules import stays_inside
+from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
 _PATHS_SHOWN = 3
 

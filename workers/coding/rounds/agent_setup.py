@@ -15,6 +15,17 @@ from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.hooks.runner import HookRunner
+from codeconvoy.workers.checks.preflight.preflight import check_directory
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.programs.managed_settings import install_managed_settings
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
@@ -28,30 +39,19 @@ from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
 from codeconvoy.workers.coding.wording.first_message import Briefing, Network
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
-from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.isolation.checkouts.sandboxed_git import SandboxedGit
-from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.isolation.prepared.prepared import Prepared
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
-from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS, Limits
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
-from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from codeconvoy.workers.tasks.checks.commands.project_sandbox import ProjectSandbox, sandbox_for
-from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
-from codeconvoy.workers.tasks.checks.preflight.preflight import check_directory
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.forwarding import Forwarding
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
+from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 

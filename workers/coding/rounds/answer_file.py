@@ -13,7 +13,7 @@ import msgspec
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
-from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.directory import Directory
 
 MAX_ANSWER_BYTES = 1_000_000
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from codeconvoy.schemas.errors import TornState, Unavailable
-from codeconvoy.schemas.job.preflight import preflight_of
+from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.named_checks import check_commands

@@ -6,12 +6,12 @@ from collections.abc import Mapping, Sequence
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.named_checks import shell_line
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.others_work import change_title
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 logger = logging.getLogger(__name__)

@@ -16,17 +16,17 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import AgentSession, LeftOut, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import Collected, mode_of
+from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.wording.messages import rebased_message
 from codeconvoy.workers.coding.wording.review_messages import tests_added_message
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.collecting import Collected, mode_of
-from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
-from codeconvoy.workers.isolation.sandbox.directory import Directory
-from codeconvoy.workers.isolation.snapshots.draft_rebase import with_known_files
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.task_records import latest_draft, task_ids
-from codeconvoy.workers.tasks.git.carry_change import merge_change
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.snapshots.draft_rebase import with_known_files
+from codeconvoy.workers.tasks.git_work.carry_change import merge_change
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
 

@@ -23,6 +23,7 @@ from codeconvoy.schemas.proposals import LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
@@ -50,10 +51,9 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
 )
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
 from codeconvoy.workers.merge.markers import has_conflict, original_of
-from codeconvoy.workers.tasks.agents.concurrent_work import read_earlier_start
-from codeconvoy.workers.tasks.agents.proposals import proposal_of
+from codeconvoy.workers.tasks.agent_work.concurrent_work import read_earlier_start
+from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
 from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 

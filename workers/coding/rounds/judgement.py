@@ -14,12 +14,12 @@ from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.turns.agent_run import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.merge.markers import has_conflict, new_marker, original_of, without_examples
 from codeconvoy.workers.merge.restoration import MARKED, Undoing
 

@@ -14,6 +14,9 @@ from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Edit, Not
 from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.wording.messages import (
     confirm_message,
     conflict_message,
@@ -27,10 +30,6 @@ from codeconvoy.workers.coding.wording.undo_notice import (
     undone_changes,
 )
 from codeconvoy.workers.git.commit_text import title_of
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.snapshots.update import FileChange
 from codeconvoy.workers.merge.file_history import FileVersion, HistoryStep
 from codeconvoy.workers.merge.marker_labels import label_conflicts
 from codeconvoy.workers.merge.markers import (
@@ -43,7 +42,8 @@ from codeconvoy.workers.merge.markers import (
 from codeconvoy.workers.merge.restoration import MARKED, ConcurrentWork, Undoing
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
-from codeconvoy.workers.tasks.agents.concurrent_work import (
+from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.tasks.agent_work.concurrent_work import (
     BRANCH_TITLE,
     notices_of,
     overlaps_of,

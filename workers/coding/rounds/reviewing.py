@@ -15,6 +15,7 @@ from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
 from codeconvoy.workers.agents.contract import Vote, WholeChange
 from codeconvoy.workers.agents.prompt_parts import discussion_parts
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns
 from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
@@ -23,9 +24,8 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import review_messages
 from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed, no_change_message
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.snapshots.update import FileChange
-from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of, result_of_review
+from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.tasks.agent_work.proposals import edit_of, proposal_of, result_of_review
 from codeconvoy.workers.tasks.held_proposals import HeldChange, change_of_file
 
 

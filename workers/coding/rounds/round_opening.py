@@ -5,6 +5,8 @@ from collections.abc import Collection
 from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.campaigns.examples import read_example
+from codeconvoy.workers.checkouts.checkouts import has_landed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.checkout_updates import changed_since
 from codeconvoy.workers.coding.rounds.others_work import change_title
@@ -19,9 +21,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     standing_rules,
 )
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
-from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
 from codeconvoy.workers.runtime.projection.task_records import task_ids
-from codeconvoy.workers.tasks.checks.finder.examples import read_example
 
 
 class RoundOpening:

@@ -12,8 +12,8 @@ from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.commit_message import commit_message
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
 from codeconvoy.workers.coding.rounds.round_state import RoundState
-from codeconvoy.workers.isolation.snapshots.update import FileChange
-from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of
+from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.tasks.agent_work.proposals import edit_of, proposal_of
 
 
 class RoundProposer:

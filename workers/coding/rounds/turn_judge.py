@@ -8,6 +8,8 @@ import msgspec
 
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.results import Asked
+from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.commit_message import split_off_commit
@@ -25,9 +27,7 @@ from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
 )
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
 

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.proposals import IGNORED, MAX_EDITS, LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.rounds.drafts import left_out_patches, stored_name
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
 
 MAX_IGNORED_FILES = 200
 MAX_IGNORED_BYTES = 4_000_000

@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.weakening import judge_edits_of, reason_in, with_findings
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
-from codeconvoy.workers.isolation.snapshots.update import FileChange
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.weakening import judge_edits_of, reason_in, with_findings
+from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.weakening.judge import Judgement
 
 

@@ -5,14 +5,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.proposals import AgentSession, Carried
+from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.coding.programs.printed_events import Progress, stored_reports
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.turns.loops import session_entries
 from codeconvoy.workers.coding.turns.reported_cost import ReportedCost
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.sandbox.directory import Directory
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 MAX_SESSION_BYTES = 32_000_000
 """The maximum size of a stored conversation. After a longer one, the next round starts anew."""

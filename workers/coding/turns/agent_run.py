@@ -17,6 +17,8 @@ from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import patch_hint
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.instructions import install_instructions
 from codeconvoy.workers.coding.programs.presets import Preset, PresetValues, start_of
 from codeconvoy.workers.coding.programs.printed_events import Progress
@@ -31,12 +33,10 @@ from codeconvoy.workers.coding.turns.turn import MAX_INTERRUPTS, AgentTurn, Ende
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs
 from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.checkouts.collecting import Collected
-from codeconvoy.workers.isolation.sandbox.directory import Directory
-from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 MAX_TURNS = 3
 """A round ends after this many failed turns."""

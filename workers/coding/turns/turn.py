@@ -21,8 +21,8 @@ from codeconvoy.workers.coding.programs.printed_events import Progress, progress
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import paragraphs
-from codeconvoy.workers.isolation.sandbox.session import Session
 from codeconvoy.workers.llm.prompt_store import EntryKind
+from codeconvoy.workers.sandbox.session import Session
 
 LOOK_SECONDS = 1.0
 """The usual interval between two inspections of a running agent."""

@@ -16,7 +16,7 @@ from codeconvoy.workers.coding.wording.messages import (
     listed,
     scope_of,
 )
-from codeconvoy.workers.isolation.services.ready_made import variables_of
+from codeconvoy.workers.sandbox.services.ready_made import variables_of
 
 MAX_OTHER_GOALS = 10
 OTHER_GOALS = (

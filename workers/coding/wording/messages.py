@@ -8,10 +8,10 @@ from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import INTENDED
+from codeconvoy.workers.checks.runs.causes import digest_of, find_cause
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges, list_changes
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.markers import aside_of
-from codeconvoy.workers.tasks.checks.commands.causes import digest_of, find_cause
 
 NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"

@@ -7,7 +7,7 @@ import msgspec
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs
-from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs, project_notes

@@ -18,7 +18,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from codeconvoy.schemas import decoding, ids
-from codeconvoy.schemas.job.group import GroupMember, member_of
+from codeconvoy.schemas.job.scheduling.group import GroupMember, member_of
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 

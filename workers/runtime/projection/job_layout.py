@@ -17,8 +17,8 @@ import msgspec
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.errors import TornState
-from codeconvoy.schemas.job.campaign.progress import Campaign
 from codeconvoy.schemas.job.state import JobState, TaskState, Unit, restored
+from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage

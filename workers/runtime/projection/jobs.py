@@ -7,7 +7,7 @@ from heapq import nlargest
 from typing_extensions import override
 
 from codeconvoy.schemas.budget import Ledger
-from codeconvoy.schemas.job.group import JobGroup
+from codeconvoy.schemas.job.scheduling.group import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage

@@ -14,7 +14,7 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import Stamp
-from codeconvoy.schemas.job.group import JobGroup
+from codeconvoy.schemas.job.scheduling.group import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.orchestrator.views.versions import version_seen
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.results import Found, Planned

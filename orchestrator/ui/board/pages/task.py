@@ -27,7 +27,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.tasks.checks.command_outputs import read_log
+from codeconvoy.workers.tasks.command_outputs import read_log
 
 ENTRIES_PER_PAGE = 200
 MAX_OUTPUT_CHARS = 50_000

@@ -34,8 +34,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.isolation.prepared.cache import PreparedCache
-from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over
+from codeconvoy.workers.prepared.cache import PreparedCache
+from codeconvoy.workers.sandbox.scratch import discard_tree, remove_left_over
 
 
 def clean(

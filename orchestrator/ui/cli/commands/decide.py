@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.lookup import UNDECIDED, find_job_or_task, find_task
 from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 
 Comment = Annotated[
     str, typer.Argument(help="Your reason, which is stored with the vote.", show_default=False)

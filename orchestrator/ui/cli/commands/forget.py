@@ -38,7 +38,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.workers.isolation.sandbox.scratch import remove_tree
+from codeconvoy.workers.sandbox.scratch import remove_tree
 
 DELETE_SECONDS = 60.0
 """The time limit for a local broker to set aside the partitions of deleted topics."""

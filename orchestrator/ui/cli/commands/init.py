@@ -43,11 +43,11 @@ from codeconvoy.orchestrator.ui.cli.init_trial import SetupTrial
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.ecosystems.catalog import default_inputs
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, detect_layout, join_commands
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 
 def init(

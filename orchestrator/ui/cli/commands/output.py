@@ -25,7 +25,7 @@ from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.tasks.checks.command_outputs import read_output
+from codeconvoy.workers.tasks.command_outputs import read_output
 
 
 def show_output(

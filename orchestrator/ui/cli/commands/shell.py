@@ -18,12 +18,12 @@ from codeconvoy.orchestrator.ui.cli.command_text import printed_log
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, stderr
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults, starting_point
 from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.isolation.snapshots.snapshots import SnapshotTree, describe_missing
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.outcome import Prerequisite
-from codeconvoy.workers.tasks.checks.preflight.diagnosis import remedy_for_prepare
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.diagnosis import remedy_for_prepare
+from codeconvoy.workers.checks.runs.outcome import Prerequisite
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
 
 SECONDS = 24 * 3_600
 _SHELL = "export PS1='(sandbox) $PWD\\$ '; command -v bash >/dev/null && exec bash --norc; exec sh"

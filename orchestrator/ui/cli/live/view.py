@@ -21,9 +21,9 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.schemas.job.added_goals import listed_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.schemas.job.task_commands import takes_messages
+from codeconvoy.schemas.job.steering.added_goals import listed_goals
+from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.gate_records import FLAKY_CHECK
-from codeconvoy.schemas.job.publication import last_check
+from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.workspace.state import NEW_GATE, GateState

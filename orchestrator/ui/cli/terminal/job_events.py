@@ -16,9 +16,9 @@ from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of, reason_of, short_goal, subject_of
 from codeconvoy.orchestrator.views.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job.delay_causes import cause_of
-from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state_parts.delay_causes import cause_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Checked, Found, Planned
 

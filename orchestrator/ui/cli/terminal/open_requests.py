@@ -14,8 +14,8 @@ from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import short_goal, subject_of
-from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.reasons import short_form
 
 _INDENT = "  "

@@ -5,7 +5,7 @@ from itertools import count, cycle
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from codeconvoy.schemas.job.campaign.progress import Campaign, CountPoint, follow_trend
+from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign, CountPoint, follow_trend
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.problems import Problem
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in

@@ -14,11 +14,11 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.fold import fold
-from codeconvoy.schemas.job.parallel import starts_agent
+from codeconvoy.schemas.job.reviews.voting import awaits_vote
+from codeconvoy.schemas.job.scheduling.parallel import starts_agent
 from codeconvoy.schemas.job.state import MERGE_ROLE, JobState, Stage, TaskStatus
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch
-from codeconvoy.schemas.job.voting import awaits_vote
-from codeconvoy.schemas.job.waits import next_wait
+from codeconvoy.schemas.job.timing.waits import next_wait
 from codeconvoy.schemas.job_facts import (
     CallBegun,
     CallEnded,

@@ -3,7 +3,7 @@
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from codeconvoy.schemas.job import test_paths
+from codeconvoy.schemas.job.reviews import test_paths
 from codeconvoy.schemas.paths import is_normal
 
 parts = st.text("aAbB_.-1é", min_size=1, max_size=6)

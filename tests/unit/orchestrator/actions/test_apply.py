@@ -47,7 +47,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.proposals import Edit, Proposed
 from codeconvoy.schemas.results import Worked
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from tests.support.agents import shop_agent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of

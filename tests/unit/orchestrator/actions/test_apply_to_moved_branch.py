@@ -19,9 +19,9 @@ from codeconvoy.orchestrator.ui.cli.commands import result
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.git.command import GitFailed
 from codeconvoy.workers.git.command import git as run_git
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
 

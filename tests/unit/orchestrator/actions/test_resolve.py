@@ -33,7 +33,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit
 from codeconvoy.workers.merge.object_store import file_entry
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot
-from codeconvoy.workers.tasks.merges.sides import MergeSides
+from codeconvoy.workers.tasks.merge_work.sides import MergeSides
 from tests.support.samples.git_repos import commit, repository, tree_of
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, replacing

@@ -13,8 +13,8 @@ from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.state import JobState, Stage
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import Budget, JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.tasks import PublishWork

@@ -56,7 +56,7 @@ def test_a_retry_keeps_the_order_and_the_priorities(tmp_path):
 
 
 def test_the_audit_finds_a_task_that_started_without_its_need(tmp_path, monkeypatch):
-    monkeypatch.setattr("codeconvoy.schemas.job.needs.unmet_needs", lambda job, state: ())
+    monkeypatch.setattr("codeconvoy.schemas.job.scheduling.needs.unmet_needs", lambda job, state: ())
     _, report = run_chain(tmp_path, lambda fleet, first: asyncio.sleep(0))
     (found,) = (one for one in report.kept if one.check is Check.ORDER)
     assert "started before 'b' had landed" in found.what

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.waits import next_wait
+from codeconvoy.schemas.job.timing.waits import next_wait
 from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact, JobSubmitted, TaskDispatched
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.tasks import ImportWork, Task

@@ -14,8 +14,8 @@ from codeconvoy.orchestrator.service.submissions import MAX_KEY_BYTES, Submissio
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.life_cycle.submission_replies import MAX_WAITING
 from codeconvoy.schemas.job.step import AnswerSubmission, Command
-from codeconvoy.schemas.job.submission_replies import MAX_WAITING
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.submissions import MAX_CHARS, answer_to

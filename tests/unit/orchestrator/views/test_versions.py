@@ -11,7 +11,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec
 from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.schemas.results import Asked, Reviewed
 from codeconvoy.schemas.tasks import EditWork, ReviewWork
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, cast, spec
 
 

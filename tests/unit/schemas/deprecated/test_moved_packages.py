@@ -26,9 +26,9 @@ def run(code):
 @pytest.mark.parametrize(
     ("package", "name", "new"),
     [
-        ("schemas.old", "ends", "schemas.job.ends"),
+        ("schemas.old", "rounds", "schemas.job.rounds"),
         ("schemas.old", "elsewhere", "schemas.ids"),
-        ("schemas.older", "ends", "schemas.job.ends"),
+        ("schemas.older", "rounds", "schemas.job.rounds"),
         ("schemas", "oldest", "schemas.ids"),
         ("schemas.dissolved", "names", "schemas.ids"),
     ],

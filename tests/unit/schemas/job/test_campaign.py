@@ -15,8 +15,8 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.campaign_records import Finder, Quota
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
-from codeconvoy.schemas.job.campaign.progress import MAX_POINTS, CountPoint, Pilot, with_point
-from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job.state_parts.campaign_progress import MAX_POINTS, CountPoint, Pilot, with_point
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import (
     JobStatus,
     JobSubmitted,
@@ -29,10 +29,10 @@ from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import EditWork, FindWork, ImportWork
+from codeconvoy.workers.campaigns.census import Census
+from codeconvoy.workers.campaigns.listed_problems import ProblemList
+from codeconvoy.workers.campaigns.task_split import answer_demand
 from codeconvoy.workers.runtime.projection.job_layout import dump
-from codeconvoy.workers.tasks.checks.finder.census import Census
-from codeconvoy.workers.tasks.checks.finder.listed_problems import ProblemList
-from codeconvoy.workers.tasks.checks.finder.task_split import answer_demand
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import JobWorld, cast
 

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
-from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus, PilotApproved
 from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.results import Worked

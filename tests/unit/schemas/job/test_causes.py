@@ -2,8 +2,14 @@
 
 import pytest
 
-from codeconvoy.schemas.job.delay_causes import MAX_TROUBLES, Trouble, cause_of, most_frequent, noted
-from codeconvoy.schemas.job.waits import GRACE_SECONDS, next_wait
+from codeconvoy.schemas.job.state_parts.delay_causes import (
+    MAX_TROUBLES,
+    Trouble,
+    cause_of,
+    most_frequent,
+    noted,
+)
+from codeconvoy.schemas.job.timing.waits import GRACE_SECONDS, next_wait
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import Pipeline
 from codeconvoy.schemas.results import Worked

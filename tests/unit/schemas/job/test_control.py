@@ -6,8 +6,8 @@ from typing_extensions import override
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
-from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job.step import AnswerSubmission, Command
 from codeconvoy.schemas.job_facts import (
     CallBegun,

@@ -6,8 +6,8 @@ from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_decision
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.job.earlier_votes import MAX_EARLIER_VOTES
-from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job.reviews.earlier_votes import MAX_EARLIER_VOTES
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted, MessageSent
 from codeconvoy.schemas.job_spec import AcceptSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Imported, Reviewed, Worked

@@ -7,11 +7,11 @@ import pytest
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy, Tried
 from codeconvoy.schemas.job.fold import fold
-from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job.reviews.test_paths import test_path_for
 from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job.step import MAX_OVERTAKEN
-from codeconvoy.schemas.job.test_paths import test_path_for
-from codeconvoy.schemas.job.waits import due_facts
+from codeconvoy.schemas.job.timing.waits import due_facts
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobStatus, JobSubmitted, TaskDispatched
 from codeconvoy.schemas.job_spec import HumanSpec, Pipeline, StrategyOverride, TaskKind, TaskSpec
 from codeconvoy.schemas.proposals import Judged, MergeTry, Unmerged, Void

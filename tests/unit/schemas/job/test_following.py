@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.carried import CarriedChange
-from codeconvoy.schemas.job.carrying import lacking_goals
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Checked, Imported, Worked, WorkspaceChoice

@@ -3,8 +3,15 @@
 import pytest
 
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
-from codeconvoy.schemas.job.group import GroupMember, JobGroup, Limit, MemberPull, member_of, plan_turns
-from codeconvoy.schemas.job.waits import next_wait
+from codeconvoy.schemas.job.scheduling.group import (
+    GroupMember,
+    JobGroup,
+    Limit,
+    MemberPull,
+    member_of,
+    plan_turns,
+)
+from codeconvoy.schemas.job.timing.waits import next_wait
 from codeconvoy.schemas.job_facts import GroupChanged, JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, Retry, TaskSpec
 from codeconvoy.schemas.tasks import EditWork

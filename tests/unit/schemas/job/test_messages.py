@@ -9,8 +9,8 @@ from codeconvoy.orchestrator.actions.tell import plan_follow_up
 from codeconvoy.orchestrator.job_file.task_commands import read_command
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.schemas.job.steering.conversations import NO_ANSWER
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, StartFollowUp
-from codeconvoy.schemas.job.talk import NO_ANSWER
 from codeconvoy.schemas.job_facts import CommandSubmitted, JobStatus, MessageSent, Submission
 from codeconvoy.schemas.job_spec import HumanSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_QUESTIONS

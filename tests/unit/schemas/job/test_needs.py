@@ -5,10 +5,10 @@ import random
 import pytest
 
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
-from codeconvoy.schemas.job.follow_up import follow_up
-from codeconvoy.schemas.job.need_answers import MAX_ANSWERS_BYTES
+from codeconvoy.schemas.job.scheduling.need_answers import MAX_ANSWERS_BYTES
+from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.state import TaskStatus
-from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Worked

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from codeconvoy.schemas.job.pauses import LATE_SECONDS, beat_of
 from codeconvoy.schemas.job.state import TaskStatus
-from codeconvoy.schemas.job.waits import next_look, timed_facts
+from codeconvoy.schemas.job.timing.pauses import LATE_SECONDS, beat_of
+from codeconvoy.schemas.job.timing.waits import next_look, timed_facts
 from codeconvoy.schemas.job_facts import (
     DeadlinePassed,
     FleetPaused,

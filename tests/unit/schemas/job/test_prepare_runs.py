@@ -2,7 +2,7 @@
 
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import notices
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.schemas.job.prepare_runs import KEPT_RUNS
+from codeconvoy.schemas.job.life_cycle.prepare_runs import KEPT_RUNS
 from codeconvoy.schemas.job_facts import TaskDelayed
 from codeconvoy.schemas.job_spec import TaskSpec
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec

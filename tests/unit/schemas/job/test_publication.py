@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.schemas.job.publication import MAX_CHECKS
+from codeconvoy.schemas.job.branch.publication import MAX_CHECKS
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Checked, Published
 from codeconvoy.schemas.tasks import CheckWork, EditWork, PublishWork

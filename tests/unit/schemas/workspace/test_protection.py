@@ -10,7 +10,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.protection import protected_paths
-from codeconvoy.workers.tasks.git.import_files import linked_globs
+from codeconvoy.workers.tasks.git_work.import_files import linked_globs
 from tests.support.worlds.task_world import TaskWorld
 
 TEXT = b"".join(b"line %d\n" % n for n in range(20))

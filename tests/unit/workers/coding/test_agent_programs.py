@@ -17,11 +17,11 @@ from codeconvoy.workers.coding.programs.program import paths_of, program_of
 from codeconvoy.workers.coding.programs.program_check import check_program
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import Ended
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.roles.factory import coding_agent
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
 from tests.support.agents import contexts
 
 KEYS = {"openai": "k", "anthropic": "k", "gemini": "k"}

@@ -13,8 +13,8 @@ from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.coding.programs.program import program_of
 from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
-from codeconvoy.workers.isolation.sandbox.limits import Limits
-from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from tests.support.agents import contexts
 
 COUNT = AnswerFile("count", msgspec.json.Decoder(int).decode)

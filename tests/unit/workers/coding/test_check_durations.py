@@ -8,14 +8,14 @@ import pytest
 from msgspec import structs
 
 from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.runs.timings import KEPT_RUNS, CommandTimes
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, JobChecks
-from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from codeconvoy.workers.tasks.checks.commands.passes import Reuse
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations
-from codeconvoy.workers.tasks.checks.commands.timings import KEPT_RUNS, CommandTimes
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.agents.agent_rounds import Agent
 from tests.support.worlds.checkout_world import CheckoutWorld, collect
 

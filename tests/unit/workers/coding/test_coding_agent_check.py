@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.preparation import Preparations, outcome_of_prepare
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
-from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
-from codeconvoy.workers.tasks.checks.commands.preparation import Preparations, outcome_of_prepare
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.worlds.checkout_world import CheckoutWorld, collect
 
 pytestmark = pytest.mark.sandbox

@@ -13,10 +13,10 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import UNKNOWN_START, Terms
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checks.hooks.runner import HookResult
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
-from codeconvoy.workers.isolation.checkouts.checkout import Checkout
-from codeconvoy.workers.isolation.snapshots.update import FileChange
-from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
+from codeconvoy.workers.snapshots.update import FileChange
 from tests.support.agents.agent_rounds import Agent, follow
 from tests.support.extended import sampled
 from tests.support.samples.git_repos import tree_of

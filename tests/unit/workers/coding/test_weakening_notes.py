@@ -12,7 +12,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.protection import must_explain
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
-from codeconvoy.workers.isolation.snapshots.update import FileChange
+from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.weakening.by_diff import EditedFile, compare_tests
 from codeconvoy.workers.weakening.by_runs import split_changed
 

@@ -20,8 +20,8 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.publish import check_branch, move_branch
 from codeconvoy.workers.git.source import Remote
 from codeconvoy.workers.git.trailers import MAX_SUBJECT, Trailers, message, parse
-from codeconvoy.workers.isolation.snapshots.snapshots import Snapshots
-from codeconvoy.workers.tasks.git import publish_changes
+from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.tasks.git_work import publish_changes
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 from tests.support.worlds.git_world import GitWorld
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import GateQueueFull
 from codeconvoy.schemas.job.state import TaskStatus
-from codeconvoy.schemas.job.waits import GRACE_SECONDS, due_facts
+from codeconvoy.schemas.job.timing.waits import GRACE_SECONDS, due_facts
 from codeconvoy.schemas.job_facts import JobSubmitted, TasksWaiting
 from codeconvoy.schemas.proposals import Close, Terms
 from codeconvoy.schemas.tasks import EditWork

@@ -13,7 +13,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.isolation.services.ready_made import variables_of
+from codeconvoy.workers.sandbox.services.ready_made import variables_of
 
 GITHUB = """
 env: {DB_NAME: shop, SECRET_KEY: x}

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 
 COPY, MIRROR = f"cache/history/{'a' * 40}-{'b' * 12}", f"cache/git/{'c' * 24}.git"
 PREPARED = f"cache/prepared/key.{'d' * 16}/file"

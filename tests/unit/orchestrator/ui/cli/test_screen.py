@@ -24,10 +24,10 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_facts import StopRequested
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.workspace.state import GateState, RunningCheck
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.rounds.judgement import failed_check
 from codeconvoy.workers.coding.turns.activities import Activity
-from codeconvoy.workers.tasks.checks.commands.outcome import CommandOutcome
 from tests.support.samples.screens import (
     RATES,
     five_goals,

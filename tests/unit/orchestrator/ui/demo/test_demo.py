@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.job_file.loading import check, load
 from codeconvoy.orchestrator.ui.demo.demo import HERE, lacks
 from codeconvoy.orchestrator.ui.demo.repository import download, make_repository, uncompilable
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.written_tests import KeptTests
+from codeconvoy.schemas.job.reviews.written_tests import KeptTests
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.workers.roles.registry import load_roles
 

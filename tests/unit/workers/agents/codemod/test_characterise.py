@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.schemas.job.test_paths import test_path_for as path_for
+from codeconvoy.schemas.job.reviews.test_paths import test_path_for as path_for
 from codeconvoy.workers.agents.codemod.characterise import characterise
 from tests.support.waits import WAIT_SECONDS
 

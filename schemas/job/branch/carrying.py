@@ -1,0 +1,216 @@
+"""Carries the kept changes of a result onto the tip of the user's branch, in their order.
+
+Each change is a task, and each goal a unit. The git worker merges the change, and the gate checks it. Only if
+one of the two fails, the task goes to the change's author. Changes of different goals and files form a wave,
+which the gate can check in one run.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job.branch.gate import check_feedback
+from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskEvent, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_spec import RetriedTask
+from codeconvoy.schemas.reasons import BranchMoved, Reason
+from codeconvoy.schemas.tasks import CarryWork, EditWork
+
+MAX_WAVE = 32
+_NAMED_GOALS = 10
+_TITLE_CHARS = 60
+
+
+def start_wave(step: Step) -> None:
+    """Dispatch the next changes. The later changes of a goal that could not be carried are left out."""
+    following = step.job.following
+    pending = [change for change in following.pending if not _has_failed(step, change)]
+    wave = list(_first_wave(pending))
+    task_ids = tuple(_start(step, change) for change in wave) or following.wave
+    step.change(following=following.updated(pending=tuple(pending[len(wave) :]), wave=task_ids))
+
+
+def _first_wave(pending: Sequence[CarriedChange]) -> Iterator[CarriedChange]:
+    paths: set[str] = set()
+    goals: set[str] = set()
+    for change in pending[:MAX_WAVE]:
+        if change.goal_key in goals or not paths.isdisjoint(change.paths):
+            return
+        paths.update(change.paths)
+        goals.add(change.goal_key)
+        yield change
+
+
+def _unit_id(step: Step, change: CarriedChange) -> str:
+    return f"carried {change.goal_key} to {step.spec.workspace}"
+
+
+def _has_failed(step: Step, change: CarriedChange) -> bool:
+    unit = step.units.get(_unit_id(step, change))
+    return unit is not None and unit.stage is Stage.FAILED
+
+
+def _start(step: Step, change: CarriedChange) -> str:
+    unit_id = _unit_id(step, change)
+    unit = step.units.get(unit_id) or Unit(unit_id=unit_id, path="", stage=Stage.GENERATE)
+    task_id = ids.task_id(step.job.job_id, "carry", GIT_ROLE, "", len(step.tasks))
+    if change.continues:  # its author may have resolved a conflict of the change before
+        earlier = (*reversed(unit.authors), *change.continues)
+        change = replace(change, continues=tuple(dict.fromkeys(earlier)))
+    author = change.author
+    interrupted = None if unit.authors else _interrupted(step, change.goal_key)
+    if interrupted is not None or change.change == NO_CHANGE:
+        work = replace(_work_of_author(step, change), feedback=(change.cause,))
+        if interrupted is not None:
+            work = replace(work, continues=interrupted.continues, messages=interrupted.messages)
+        step.send(task_id, author.role, author.path, work, unit=unit_id, goal=author.goal)
+        step.put_task(_for_author(step.tasks[task_id], change))
+    else:
+        step.send(task_id, GIT_ROLE, "", CarryWork(carried=change), unit=unit_id, goal=author.goal)
+    step.put_unit(unit, stage=Stage.GENERATE, authors=(*unit.authors, task_id), tasks=(task_id,))
+    return task_id
+
+
+def _interrupted(step: Step, goal_id: str) -> RetriedTask | None:
+    """Return the job's own task that goes on with carrying a goal, from a draft or with an answer."""
+    retried = (task for task in step.spec.retry.tasks if task.is_carrying)
+    return next((task for task in retried if task.continues[-1:] == (goal_id,)), None)
+
+
+def _work_of_author(step: Step, change: CarriedChange) -> EditWork:
+    return EditWork(
+        also=change.author.also,
+        writes=change.author.writes,
+        prepare=step.spec.prepare,
+        continues=change.continues,
+        messages=change.messages,
+        carried=change,
+    )
+
+
+def _for_author(state: TaskState, change: CarriedChange) -> TaskState:
+    """Let an author go on as in its own job: it has read its messages, and may edit what it has edited."""
+    task = state.task
+    allowed = change.paths if change.job_id else ()
+    protect = tuple(glob for glob in task.terms.protect if not any(matches([glob], path) for path in allowed))
+    return replace(
+        state,
+        task=replace(task, terms=replace(task.terms, protect=protect)),
+        conversation=state.conversation.updated(delivered=change.delivered),
+    )
+
+
+def needs_author(step: Step, state: TaskState, answer: Answer) -> bool:
+    """Return whether the git worker's round has failed for a reason that only the author can remove."""
+    work = state.task.work
+    if not isinstance(work, CarryWork) or not work.carried.author.role or step.job.ends_as is not None:
+        return False
+    return answer.kind is not AnswerKind.VOID or not (answer.is_retryable or answer.refusal)
+
+
+def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
+    """Give a change to its author, unless it may only lack an earlier change that is still on its way."""
+    task = state.task
+    change = task.carried
+    assert change is not None, "the task carries a change"
+    reason: Reason = check_feedback(answer, is_final=False) if answer.check_output else answer.reason
+    if answer.check_output and not _is_first_open(step, state):
+        step.send_again(state.with_free_round(), reason)
+        step.take_dispatched(lambda dispatched: dispatched.task_id == task.task_id)
+        step.suspend(step.tasks[task.task_id], TaskEvent.BLOCKED)
+        return
+    task = replace(
+        task,
+        role=change.author.role,
+        path=change.author.path,
+        reads=change.author.reads,
+        terms=replace(task.terms, hold=step.spec.accept.holds, has_failed_check=bool(answer.check_output)),
+        work=_work_of_author(step, change),
+    )
+    extra_rounds = state.extra_rounds.updated(free=task.round)
+    state = replace(state, task=task, extra_rounds=extra_rounds, troubles=())
+    step.send_again(_for_author(state, change), BranchMoved(change.cause, reason))
+
+
+def _open_tasks(step: Step) -> Iterator[TaskState]:
+    states = (step.tasks[task_id] for task_id in step.job.following.wave)
+    return (state for state in states if state.status.is_open)
+
+
+def _is_first_open(step: Step, state: TaskState) -> bool:
+    return next(_open_tasks(step), state).task.task_id == state.task.task_id
+
+
+def resume_first(step: Step) -> None:
+    """Let git try a change again once all changes before it have ended."""
+    first = next(_open_tasks(step), None)
+    if first is not None and first.status is TaskStatus.WAITING and isinstance(first.task.work, CarryWork):
+        step.resume(first)
+
+
+# What a job has carried ---------------------------------------------------------------------------
+
+
+def is_carried(job: JobState | Step, unit: Unit) -> bool:
+    """Return whether a unit carries the work of a goal. Otherwise it is one of the job's own."""
+    return bool(unit.authors) and job.tasks[unit.authors[0]].task.carried is not None
+
+
+def own_units(job: JobState | Step) -> list[Unit]:
+    return [unit for unit in job.units.values() if not is_carried(job, unit)]
+
+
+def carried_tasks(step: Step) -> list[TaskState]:
+    """Return the last task of each goal that the job has tried to carry to its present workspace."""
+    states = (step.tasks[unit.authors[-1]] for unit in step.units.values() if is_carried(step, unit))
+    return [state for state in states if state.task.workspace == step.spec.workspace]
+
+
+def lacking_goals(job: JobState | Step) -> list[CarriedChange]:
+    """Return the first change of each kept goal that the job has not carried to its workspace."""
+    step = job if isinstance(job, Step) else Step(job)
+    unfinished = (state.task.carried for state in carried_tasks(step) if state.status is not TaskStatus.DONE)
+    first: dict[str, CarriedChange] = {}
+    for change in filter(None, (*unfinished, *step.job.following.pending)):
+        first.setdefault(change.goal_key, change)
+    return list(first.values())
+
+
+def has_all_goals(job: JobState) -> bool:
+    """Return whether a job has carried every kept goal, including those that its import could not list."""
+    return not (lacking_goals(job) or job.following.unlisted)
+
+
+def describe_lacking(step: Step) -> str:
+    """Name the kept goals that the result lacks; empty if it has all of them."""
+    names = [_name_of(change) for change in lacking_goals(step)]
+    if unlisted := step.job.following.unlisted:
+        names.append(f"{unlisted:,} further changes")
+    if not names:
+        return ""
+    failures = (state for state in carried_tasks(step) if state.status is TaskStatus.FAILED)
+    reason = next((state.reason.partition("\n")[0] for state in failures), "")
+    lacking = f"not carried onto {step.spec.ref}: {first_names(names, _NAMED_GOALS)}"
+    return ". ".join(filter(None, (lacking, reason.rstrip("."), "Try again: convoy update")))
+
+
+def _name_of(change: CarriedChange) -> str:
+    title = change.author.path or change.author.goal.strip().partition("\n")[0][:_TITLE_CHARS]
+    return f"{change.goal_key[:8]} “{title}”" if change.continues else f"“{title}”"
+
+
+def after_carrying(step: Step, earlier: RetriedTask) -> RetriedTask:
+    """Let a continued task know the tasks that have just carried its goal. Its own draft stays the latest."""
+    if not earlier.continues or not step.job.following.wave:
+        return earlier
+    tasks = (state.task for state in carried_tasks(step))
+    if (last := next((task for task in tasks if task.goal_id == earlier.continues[-1]), None)) is None:
+        return earlier
+    carried = (last.task_id, *last.continues)
+    own = (task_id for task_id in earlier.continues if task_id not in carried)
+    return replace(earlier, continues=(*own, *carried), is_done=earlier.is_done or earlier.is_carrying)

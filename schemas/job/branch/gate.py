@@ -1,0 +1,130 @@
+"""A job's side of the gate: it asks for the check of each queued proposal, and publishes each landing."""
+
+import re
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.deprecated.unmerged_paths import names_in_reason
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
+from codeconvoy.schemas.gate_records import OVERDUE_ADVICE, SLOW_ADVICE, GateSettings
+from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, JobState, TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job.step import Dispatch, Step
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.job_spec import JobMode, JobSpec
+from codeconvoy.schemas.reasons import FailsAtGate, Reason
+from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
+
+_CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst|txt))?\Z")
+
+
+def wants_gate(spec: JobSpec) -> bool:
+    """Return whether a job's changes can be checked before they land. Those of single files can't."""
+    return spec.gate and JobMode.FILES not in spec.mode
+
+
+def gate_settings(step: Step) -> GateSettings | None:
+    spec = step.spec
+    if not (step.job.gate.is_wanted and (spec.check or spec.until or spec.retry.finder)):
+        return None
+    return GateSettings(
+        prepare=spec.prepare,
+        directory=spec.directory,
+        seconds=max(1, spec.round_seconds * 2 // 3),
+        check_report=spec.check_report,
+        recheck=spec.recheck,
+        services=spec.services,
+        prepare_inputs=spec.prepare_inputs,
+        fresh_check=step.job.switches.has_fresh_check,
+    )
+
+
+def gate_task(workspace: str, job_id: str, queued: Queued, owner: str = "") -> Task:
+    return Task(
+        task_id=queued.task_id,
+        job_id=job_id,
+        workspace=workspace,
+        role=RUNNER_ROLE,
+        path="",
+        round=queued.round,
+        goal="",
+        work=GateWork(proposal=queued.proposal),
+        owner=owner,
+    )
+
+
+def tasks_on_the_way(job: JobState) -> list[str]:
+    """Return the ids of the tasks whose change is being written, merged or reviewed."""
+    on_the_way = (TaskStatus.DISPATCHED, TaskStatus.MERGING, TaskStatus.HELD)
+    return [
+        task_id
+        for task_id, state in job.tasks.items()
+        if state.status in on_the_way and kind_of(state.task.work).is_authored
+    ]
+
+
+def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
+    """Wait for the gate, unless the fact is older than the round's last merge or place in the queue."""
+    # A closed job has no deadline to end this wait, and nothing of it can join the queue.
+    if step.job.is_closed:
+        return
+    if state.queued is not None and fact.proposal <= state.queued.proposal:
+        return
+    # A person's round keeps the merge of the round before it.
+    if state.merge is not None and state.merge.round == fact.round and fact.merges < state.merge.merge.number:
+        return
+    if step.move(state, TaskEvent.QUEUED, queued=fact, wait=state.wait.updated(reminders=0)) is None:
+        return
+    if state.waits_for_person:  # the job's own time has not counted meanwhile
+        step.change(deadline=step.no_deadline_yet)
+    _ask_gate(step, fact)
+
+
+def on_late_gate(step: Step, state: TaskState) -> None:
+    """Ask again, in case the task was lost. Time in the queue counts only against the job's deadline."""
+    late = step.move(state, TaskEvent.LATE, wait=state.wait.reminded())
+    assert late is not None, "the gate is waited for until the round is answered"
+    assert late.queued is not None, "the task is queued"
+    if not any(trouble.round == late.task.round for trouble in late.troubles):
+        step.trouble(late, f"it waits for the gate's check; is `convoy worker {RUNNER_ROLE}` running?")
+    _ask_gate(step, late.queued)
+
+
+def _ask_gate(step: Step, queued: Queued) -> None:
+    step.commands.append(Dispatch(gate_task(step.spec.workspace, step.job.job_id, queued, step.spec.owner)))
+
+
+def check_feedback(answer: Answer, *, is_final: bool) -> Reason:
+    """Explain why the gate has sent a proposal back: to its author or, more briefly, to the job's user."""
+    output = last_lines(answer.check_output, MAX_REASON_CHARS // 2) if is_final else answer.check_output
+    if answer.is_overdue and not is_final:
+        # In older logs, a corrected change also got more time.
+        advice = f"{SLOW_ADVICE} The end of its output:" if answer.is_free else OVERDUE_ADVICE
+        return f"{answer.check_cause}\n{advice}\n\n{output}"
+    if answer.misses_quota or answer.is_overdue:
+        return f"{answer.check_cause}\n{output}"
+    return FailsAtGate(answer.check_cause, answer.failed_tests, output)
+
+
+def conflict_advice(state: TaskState, answer: Answer) -> str:
+    """Return a remedy if a task has run out of rounds over a changelog, which each change tends to edit."""
+    paths = answer.unmerged or names_in_reason(answer.reason)
+    if not (state.task.terms.is_gated and any(map(_CHANGELOG.search, paths))):
+        return ""
+    return "\nSet `merge=union` for the changelog in .gitattributes to keep the lines of both sides"
+
+
+def publish_landed(step: Step) -> None:
+    """Publish what has passed the gate, one task at a time. A job that is about to end publishes anyway."""
+    job = step.job
+    goes_on = step.open_units or job.campaign.finding or job.campaign.pilot is Pilot.RUNNING
+    if not job.gate.is_publish_due or job.ends_as is not None or not goes_on:
+        return
+    if job.following.pending or any(step.tasks[task_id].status.is_open for task_id in job.following.wave):
+        return  # the branch would lack some of the kept goals
+    if job.gate.publishing and step.tasks[job.gate.publishing].status.is_open:
+        return
+    task_id = ids.task_id(job.job_id, "interim", GIT_ROLE, "", len(step.tasks))
+    step.change(gate=job.gate.updated(publishing=task_id, is_publish_due=False))
+    step.send_to_service(task_id, PublishWork(is_interim=True, pull_request=step.spec.pull_request))

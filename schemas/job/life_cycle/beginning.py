@@ -1,0 +1,279 @@
+"""The beginning of a job: submitted → import → [preflight] → [plan → import what the plan adds] → units."""
+
+import re
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job.branch.gate import gate_settings, wants_gate
+from codeconvoy.schemas.job.campaign.tasks import begin_campaign
+from codeconvoy.schemas.job.campaign_finder import repairs_check
+from codeconvoy.schemas.job.life_cycle.preflight import start_preflight
+from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
+from codeconvoy.schemas.job.reviews.stages import start_units
+from codeconvoy.schemas.job.reviews.test_paths import test_path_for
+from codeconvoy.schemas.job.scheduling.membership import admit, join_group
+from codeconvoy.schemas.job.scheduling.needs import order_tasks
+from codeconvoy.schemas.job.scheduling.task_graph import order_problems
+from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
+from codeconvoy.schemas.job.state_parts.features import GateUse, Switches
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, complete
+from codeconvoy.schemas.results import Checked, Imported, Planned
+from codeconvoy.schemas.tasks import ImportWork, PlanWork
+from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
+
+_PATHS = re.compile(r"paths\[(\d+)\]\Z")
+
+
+def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
+    """Begin the job with the import of its repository."""
+    spec = complete(fact.spec)
+    step.change(
+        spec=spec,
+        submitted_at=timestamp,
+        deadline=step.no_deadline_yet,
+        switches=Switches(
+            has_preflight=fact.has_preflight,
+            allows_rise=fact.allows_rise,
+            remembers_votes=fact.remembers_votes,
+            has_pauses=fact.has_pauses,
+            has_fresh_check=fact.may_check_fresh and fact.spec.fresh_check,
+            paces_goals=fact.paces_goals and spec.budget.usd > 0,
+            guides_campaign=fact.guides_campaign and bool(spec.until or spec.retry.finder),
+            follows_ref=fact.follows_ref and not spec.plan_only,
+        ),
+        gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
+    )
+    if spec.group is None:
+        _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
+    else:
+        join_group(step, chooses_workspace=fact.chooses_workspace)
+
+
+def on_admitted(step: Step, fact: JobAdmitted) -> None:
+    if step.job.waits_for_group:
+        admit(step, fact)
+        chooses = step.job.membership.chooses_workspace
+        _import(step, globs_of(step.spec), named_paths(step.spec.tasks), chooses_workspace=chooses)
+
+
+def globs_of(spec: JobSpec) -> tuple[str, ...]:
+    """Return the globs of a job's files. Without any, a planner without a checkout chooses from all files."""
+    return spec.files or (("*",) if spec.planner and not spec.plans_goals else ())
+
+
+def named_paths(tasks: tuple[TaskSpec, ...]) -> tuple[str, ...]:
+    return tuple(sorted({path for task in tasks for path in (task.path, *task.also, *task.reads) if path}))
+
+
+def field_of(spec: JobSpec, field: str) -> str:
+    """Translate a field of the import, such as `paths[2]`, to the field of the job file."""
+    match = _PATHS.match(field)
+    if match is None:
+        return field
+    path = named_paths(spec.tasks)[int(match[1])]
+    for i, task in enumerate(spec.tasks):
+        if path == task.path:
+            return f"tasks[{i}].path"
+        for name, paths in (("also", task.also), ("reads", task.reads)):
+            if path in paths:
+                return f"tasks[{i}].{name}[{paths.index(path)}]"
+    raise AssertionError(f"no task names {path!r}")
+
+
+def _import(
+    step: Step, files: tuple[str, ...], paths: tuple[str, ...], *, chooses_workspace: bool = False
+) -> None:
+    ordinal = 0 if step.job.imported is None else 1
+    work = _import_work(step, files, paths, chooses_workspace=chooses_workspace)
+    step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)
+
+
+def import_again(step: Step, check_failure: str = "") -> None:
+    """Read the ref once more. `check_failure` is the output of a check that its commits have broken."""
+    following = step.job.following
+    is_chosen = step.job.imported is not None and step.job.imported.choice is not None
+    work = _import_work(step, (), (), chooses_workspace=is_chosen)
+    work = msgspec.structs.replace(work, is_again=True, check_failure=check_failure, test_directory="")
+    following = following.updated(imports=following.imports + 1, seen_changes=step.tally.changes)
+    step.change(following=following)
+    step.send_to_service(ids.task_id(step.job.job_id, "follow", GIT_ROLE, "", following.imports), work)
+
+
+def _import_work(
+    step: Step, files: tuple[str, ...], paths: tuple[str, ...], *, chooses_workspace: bool
+) -> ImportWork:
+    spec = step.spec
+    tests = bool(spec.pipeline.test) or any(task.kind is TaskKind.TEST for task in spec.tasks)
+    test_directory = spec.test_directory if tests else ""
+    prepare = spec.prepare if chooses_workspace else None
+    pull_request = None if spec.plan_only else spec.pull_request
+    return ImportWork(
+        repository=spec.repository,
+        ref=spec.ref,
+        branch=spec.branch,
+        check=spec.check,
+        files=files,
+        exclude=spec.exclude,
+        protect=spec.protect,
+        paths=paths,
+        test_directory=test_directory,
+        chooses_workspace=chooses_workspace,
+        prepare=prepare,
+        gate=gate_settings(step),
+        needs_gate=bool(spec.until),
+        pull_request=pull_request,
+        follows_ref=step.job.switches.follows_ref,
+        is_update=spec.retry.is_update,
+        may_adopt=spec.has_default_owner,
+        earlier_workspace=spec.retry.workspace,
+    )
+
+
+def on_imported(step: Step, state: TaskState, result: Imported) -> None:
+    if isinstance(state.task.work, ImportWork) and state.task.work.is_again:
+        _on_imported_again(step, result)
+        return
+    step.change(since=step.job.since or state.change)
+    _enter_chosen(step, result)
+    if (before := step.job.imported) is None:
+        _note_work_to_follow(step, result)
+        delays_start = bool(result.carried) or result.needs_check
+        step.change(following=step.job.following.updated(delays_start=delays_start))
+        result = msgspec.structs.replace(result, carried=())
+    else:
+        result = msgspec.structs.replace(
+            before,
+            files=before.files + result.files,
+            absent=before.absent + result.absent,
+            skipped=before.skipped + result.skipped,
+        )
+    step.change(imported=result)
+    if step.spec.retry.since >= 0:
+        step.change(since=step.spec.retry.since)
+    plan_or_begin(step)
+
+
+def _on_imported_again(step: Step, result: Imported) -> None:
+    before = step.job.imported
+    assert before is not None, "the repository has been read"
+    if result.choice is not None and step.open_tasks:
+        # A message or a new goal has started work in the old workspace. The job moves when that has ended.
+        step.change(following=step.job.following.updated(seen_changes=-1))
+        return
+    _enter_chosen(step, result)
+    _note_work_to_follow(step, result)
+    imported = msgspec.structs.replace(before, commit=result.commit, has_gate=result.has_gate)
+    if result.choice is not None:
+        imported = msgspec.structs.replace(imported, choice=result.choice, start=result.start)
+        step.change(published=None)
+    step.change(imported=imported)
+
+
+def _enter_chosen(step: Step, result: Imported) -> None:
+    if (choice := result.choice) is not None:
+        # The import was answered in the workspace that the job leaves: its change numbers don't count.
+        spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
+        step.change(spec=spec, since=choice.change, change=choice.change)
+
+
+def _note_work_to_follow(step: Step, result: Imported) -> None:
+    following = step.job.following.updated(
+        pending=result.carried, unlisted=result.unlisted, needs_check=result.needs_check
+    )
+    step.change(following=following)
+
+
+def on_preflight(step: Step, result: Checked) -> None:
+    """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
+    if not result.executed:
+        step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
+    elif result.is_red and step.spec.group and not (step.spec.retry.follow_up or repairs_check(step.spec)):
+        # Nobody watches each target, and its pull request would be red.
+        cause = result.cause or f"exit status {result.exit_code}"
+        reason = f"no agent was started, because the check fails already: {cause}"
+        step.ends(JobStatus.FAILED, f"{reason}\nRemedy: If the goal is to repair that, add --no-preflight")
+    elif result.checks_nothing and step.spec.human.confirms_unchecked:
+        step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")
+    plan_or_begin(step)
+
+
+def plan_or_begin(step: Step) -> None:
+    result = step.job.imported
+    assert result is not None, "the repository has been read"
+    if step.job.ends_as is not None or step.job.following.delays_start or step.spec.retry.is_update:
+        return
+    if step.spec.until:
+        if not start_preflight(step):
+            begin_campaign(step)
+    elif step.spec.planner and step.job.planned is None:
+        if start_preflight(step):
+            return
+        roles = tuple(dict.fromkeys(step.spec.pipeline.generate))
+        task_id = ids.task_id(step.job.job_id, "plan", step.spec.planner, "")
+        prepare = step.spec.prepare if step.spec.plans_goals else ""
+        step.send(task_id, step.spec.planner, "", PlanWork(files=result.files, roles=roles, prepare=prepare))
+    else:
+        _begin(step, result)
+
+
+def on_planned(step: Step, result: Planned) -> None:
+    """Import what the plan names besides the job's files, then begin."""
+    imported = step.job.imported
+    assert imported is not None, "planned after the import"
+    step.change(planned=result)
+    if step.job.ends_as is not None:
+        return
+    known = {*imported.files, *imported.absent}
+    if unknown := tuple(path for path in named_paths(result.tasks) if path not in known):
+        _import(step, (), unknown)
+    else:
+        _begin(step, imported)
+
+
+def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = None) -> tuple[TaskSpec, ...]:
+    """Return the first tasks: the planner's, or the listed ones and one for each role and file."""
+    if planned is not None:
+        return planned.tasks
+    tests = (
+        {test_path_for(path, spec.test_directory) for path in imported.files} if spec.pipeline.test else ()
+    )
+    apart = {*tests, *(task.path for task in spec.tasks if task.kind is TaskKind.EDIT)}
+    named = frozenset(named_paths(spec.tasks))  # these are imported whether a glob matches them or not
+    matched = [
+        path
+        for path in (imported.files if spec.files else ())
+        if path not in apart
+        and (path not in named or (matches(spec.files, path) and not matches(spec.exclude, path)))
+    ]
+    return spec.tasks + tuple(
+        TaskSpec(role=role, path=path) for path in matched for role in spec.pipeline.generate
+    )
+
+
+def _begin(step: Step, imported: Imported) -> None:
+    specs = planned_tasks(step.spec, imported, step.job.planned)
+    if (error := unplannable(specs)) is None:
+        if step.spec.plan_only:
+            noun = "tasks" if len(specs) > 1 else "task"
+            step.ends(JobStatus.SUCCEEDED, f"planned {len(specs)} {noun}")
+        elif not start_preflight(step):
+            start_units(step, specs, frozenset(imported.files))
+            order_tasks(step, specs)
+        return
+    refuse(step, Refusal.of(error))
+    step.ends(JobStatus.FAILED, error.reason)
+
+
+def unplannable(tasks: tuple[TaskSpec, ...]) -> BadInput | None:
+    if not tasks:
+        return BadInput("files", "nothing to do: no file and no task was found", "Choose other files")
+    if len(tasks) > MAX_TASKS_PER_JOB:
+        reason = f"{len(tasks)} tasks (files × roles) are more than {MAX_TASKS_PER_JOB}"
+        return BadInput("files", reason, "Narrow the globs, or make several jobs of it")
+    return next(order_problems(tasks), None)

@@ -1,0 +1,198 @@
+"""The end of a job. Every job ends, with a status and a reason.
+
+When all its units have ended, a job is closed: nothing of it lands any more. If a file has changed since its
+review or tests, these are repeated first, a bounded number of times. Then its check runs, the workspace is
+published, and the job finishes. If it is cancelled or out of time, its open rounds are voided, and what has
+landed by then is published. If its budget is used up, nothing more is dispatched; the tasks in flight, which
+are paid for, end first.
+
+    status            when
+    succeeded         every unit is done, and the check (if any) passed
+    partial           some units failed, others are done or left changes; or files changed faster than they
+                      could be reviewed and tested; or a question has no answer
+    failed            no unit is done, or the check failed, or the job could not begin
+    cancelled, timed_out, budget_exhausted   the job was stopped for that reason
+
+A campaign is judged by its count instead of its units: see `campaign.end`.
+"""
+
+from collections.abc import Sequence
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.branch.carrying import carried_tasks, describe_lacking, own_units
+from codeconvoy.schemas.job.branch.publication import publication_failure, start_check, start_publication
+from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
+from codeconvoy.schemas.job.reviews.stages import judge_again, judgements
+from codeconvoy.schemas.job.reviews.written_tests import kept_tests
+from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
+from codeconvoy.schemas.job.state_parts.features import NEVER
+from codeconvoy.schemas.job.step import MAX_END_CHARS, Propose, Say, Step
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import CancelRequested, CloseAnswered, JobFinished, JobStatus
+from codeconvoy.schemas.proposals import Close
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import RevertWork
+
+
+def end_if_over(step: Step) -> None:
+    """Take the next step towards the end, if nothing is open."""
+    job = step.job
+    if step.open_tasks or (job.ends_as is None and (step.open_units or job.campaign.pilot is Pilot.WAITING)):
+        return
+    if not job.is_closed:
+        if job.closing.deadline == NEVER:
+            closing = job.closing.updated(attempts=job.closing.attempts + 1)
+            step.change(status=JobStatus.ENDING, closing=closing)
+            ask_to_close(step)
+    elif not start_check(step):
+        if job.ends_as is None:
+            step.ends(*_outcome(step))
+        if not (start_publication(step) or start_last_count(step)):
+            _finish(step)
+
+
+def give_up(step: Step, status: JobStatus, reason: str) -> None:
+    """End the job now: void what is open, and wait for the answers."""
+    step.ends(status, reason)
+    if step.job.status is JobStatus.RUNNING:
+        step.change(status=JobStatus.ENDING)
+    _void(step, reason, [s for s in step.tasks.values() if not kind_of(s.task.work).survives_cancel])
+
+
+def on_cancel_requested(step: Step, request: CancelRequested) -> None:
+    step.change(is_cancel_requested=True)
+    reason = f"cancelled by {request.requested_by}"
+    full_reason = f"{reason}: {request.reason}" if request.reason else reason
+    give_up(step, JobStatus.CANCELLED, full_reason)
+
+
+def end_by_budget(step: Step, reason: str) -> None:
+    """End the job once its tasks in flight have ended. No person is waited for."""
+    step.ends(JobStatus.BUDGET_EXHAUSTED, reason)
+    _void(step, reason, [state for state in step.tasks.values() if state.status is TaskStatus.HUMAN])
+
+
+def _void(step: Step, reason: str, states: Sequence[TaskState]) -> None:
+    for state in states:
+        voided = step.move(state, TaskEvent.GIVEN_UP, reason=reason)
+        if voided is not None:
+            step.void(voided)
+
+
+# Closing ------------------------------------------------------------------------------------------
+
+
+def ask_to_close(step: Step) -> None:
+    """Ask `proposals` to close the job, unless a file has changed since its review or tests."""
+    job = step.job
+    # The versions that were judged in another workspace have no number in this one.
+    has_moved = bool(job.following.imports and job.following.wave)
+    units = () if job.ends_as is not None or has_moved else step.units.values()
+    judged = tuple(judgement for unit in units for judgement in judgements(unit))
+    close = Close(number=job.closing.attempts, judged=judged, tasks=tuple(step.tasks.frozen()))
+    step.change(closing=job.closing.updated(deadline=step.no_deadline_yet))
+    step.commands.append(Propose("", 0, close))
+
+
+def on_close_answered(step: Step, fact: CloseAnswered) -> None:
+    """Mark the job as closed, or repeat the reviews and tests of the files that have changed."""
+    job, answer = step.job, fact.answer
+    if fact.number != job.closing.attempts or job.closing.deadline == NEVER:
+        return
+    closing = job.closing.updated(deadline=NEVER, is_done=answer.kind is AnswerKind.CLOSED)
+    step.change(closing=closing, change=max(job.change, answer.change))
+    if closing.is_done:
+        return
+    if job.ends_as is None and job.closing.attempts <= step.spec.max_rounds:
+        step.change(status=JobStatus.RUNNING)
+        judge_again(step, frozenset(answer.stale))
+    else:
+        step.ends(JobStatus.PARTIAL, answer.reason)
+
+
+# The outcome --------------------------------------------------------------------------------------
+
+
+def _outcome(step: Step) -> tuple[JobStatus, str]:
+    if step.spec.until:
+        return expected_outcome(step)
+    if step.spec.retry.is_update:
+        return _outcome_of_update(step)
+    units = own_units(step)
+    failed = [unit for unit in units if unit.stage is Stage.FAILED]
+    done = len(units) - len(failed)
+    parts = [count_of_done(units)]
+    if failed:
+        started = [unit for unit in failed if not _was_skipped(step, unit)]
+        if skipped := len(failed) - len(started):
+            parts[0] += f", {skipped} skipped"
+        cause, count = most_frequent(unit.reason for unit in started or failed)
+        first = next(_name_of(step, unit) for unit in failed if unit.reason == cause)
+        others = f" and {count - 1} more" if count > 1 else ""
+        parts.append(f"{first}{others}: {cause}"[:MAX_REASON_CHARS])
+    tests = kept_tests(unit for unit in units if not unit.is_test)
+    if tests.missing:
+        parts.append(f"tests: {tests}"[:MAX_REASON_CHARS])
+    if not failed:
+        return JobStatus.SUCCEEDED, "; ".join(parts)
+    has_question = any(state.question for state in step.tasks.values())
+    some = done > 0 or has_question or any(_left_changes(step, unit) for unit in failed)
+    return (JobStatus.PARTIAL if some else JobStatus.FAILED), "; ".join(parts)
+
+
+def count_of_done(units: Sequence[Unit]) -> str:
+    """Return the count with which the reason begins if the units decide how a job ends."""
+    done = [unit for unit in units if unit.stage is not Stage.FAILED]
+    what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
+    return f"{len(done)} of {len(units)} {what} done"
+
+
+def _outcome_of_update(step: Step) -> tuple[JobStatus, str]:
+    carried = [state for state in carried_tasks(step) if state.status is TaskStatus.DONE]
+    if not carried and not describe_lacking(step):
+        return JobStatus.SUCCEEDED, f"up to date with {step.spec.ref}"
+    goals = "1 goal" if len(carried) == 1 else f"{len(carried)} goals"
+    return JobStatus.SUCCEEDED, f"{goals} carried onto {step.spec.ref}"
+
+
+def _was_skipped(step: Step, unit: Unit) -> bool:
+    return {step.tasks[task_id].status for task_id in unit.tasks} == {TaskStatus.SKIPPED}
+
+
+def _name_of(step: Step, unit: Unit) -> str:
+    return unit.path or next((step.tasks[task_id].name for task_id in unit.authors), "") or unit.unit_id
+
+
+def _left_changes(step: Step, unit: Unit) -> bool:
+    """Return whether a failed unit has changed files, and has not reverted all of them."""
+    states = [step.tasks[task_id] for task_id in (*unit.authors, *unit.tasks)]
+    for state in states:
+        if state.status is TaskStatus.DONE and isinstance(state.task.work, RevertWork):
+            return isinstance(state.result, Worked) and bool(state.result.stayed)
+    return any(state.changed for state in states)
+
+
+def _finish(step: Step) -> None:
+    """End the job: its work is on its branch, or could not be put there."""
+    job = step.job
+    assert job.ends_as is not None, "finished once the end is decided"
+    published, status, reason = job.published, job.ends_as, job.reason
+    if failure := publication_failure(step):
+        status, reason = JobStatus.FAILED, f"{reason}; {failure}".removeprefix("; ")[: 2 * MAX_END_CHARS]
+    status, reason = campaign_outcome(step, status, reason)
+    if job.switches.follows_ref and (lacking := describe_lacking(step)):
+        status = JobStatus.PARTIAL if status is JobStatus.SUCCEEDED else status
+        reason = f"{reason}; {lacking}"
+    branch = published.branch[:MAX_END_CHARS] if published else ""
+    commit = published.job_commit[:MAX_END_CHARS] if published else ""
+    finished = JobFinished(
+        status=status,
+        reason=reason,
+        branch=branch,
+        commit=commit,
+    )
+    step.change(status=status, ends_as=status, reason=reason)
+    step.commands.append(Say(finished))

@@ -1,0 +1,171 @@
+"""The state of a campaign. Its size depends on the open and the failed tasks, not on those that are done."""
+
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.campaign_records import LeftProblem, ShareAttempt
+from codeconvoy.schemas.job.state_parts.features import Part
+from codeconvoy.schemas.job_spec import JobSpec
+
+MAX_POINTS = 200
+DEFAULT_AGENTS = 4
+"""Agents of each role that work at once, unless the job sets `parallel`. A worker runs as many by default."""
+MIN_RISES = 20
+"""The number of rises that always count as progress after each lowest count."""
+PROBLEMS_PER_RISE = 4
+"""One more rise counts as progress for each time that so many problems are left."""
+
+
+class Pilot(StrEnum):
+    """The stage of a campaign's pilot."""
+
+    NONE = "none"
+    RUNNING = "running"
+    WAITING = "waiting"
+    """Its tasks have ended, and no further one starts until a person approves."""
+    APPROVED = "approved"
+
+
+class CountPoint(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The number of problems at one time."""
+
+    at: int
+    """Milliseconds since the epoch."""
+    left: int
+
+
+class Miscount(msgspec.Struct, frozen=True, gc=False):
+    """The total that a finder has printed, and the other number of problems that were read."""
+
+    own_total: int
+    count: int
+
+    def __str__(self) -> str:
+        return f"the finder's own total was {self.own_total:,} when {self.count:,} were read from its output"
+
+
+class OpenShare(Part, frozen=True, kw_only=True):
+    """A campaign's task whose unit has not ended."""
+
+    attempt: ShareAttempt
+    since: int
+    """The time of its start, in milliseconds on a clock that stands still while the job is paused."""
+    example_claims: tuple[int, ...] = ()
+    """See `Share.example_claims`."""
+    is_slow: bool = False
+    """It has looked for a common cause for so long that it keeps only its examples."""
+
+
+class Trend(Part, frozen=True, kw_only=True):
+    """Tells a count that rises because fixes reveal problems from one that goes round in circles.
+
+    Each advance makes `(lowest, rises_left, mark)` smaller in lexicographic order. So there are finitely
+    many, and a campaign stops a few tasks after the last one.
+    """
+
+    lowest: int = 0
+    """The lowest count so far."""
+    rises_left: int = 0
+    """How often changes may still raise the count, or leave it as it is, until it is below `lowest`."""
+    mark: int = 0
+    """The lowest count since the last of those rises."""
+    changes: int = 0
+    """The number of the job's changes at the latest count."""
+    risen: int = 0
+    """The sum of all rises of the count."""
+
+
+class Campaign(Part, frozen=True, kw_only=True):
+    """The progress of a campaign. The rules are in `tasks` and `end`."""
+
+    pilot: Pilot = Pilot.NONE
+    curve: tuple[CountPoint, ...] = ()
+    """The first count, the latest one, and some between them. Empty until the finder has answered."""
+    examples: tuple[LeftProblem, ...] = ()
+    """The first problems of the latest count, beginning with those on which tasks have failed."""
+    resisting: int = 0
+    """The number of problems of the latest count on which tasks have failed."""
+    miscount: Miscount | None = None
+    """The latest run in which the finder's own total differed from the count."""
+    has_more: bool = True
+    """The latest run of the finder has left problems that could be handed out."""
+
+    finding: str = ""
+    """The id of the open task that runs the finder."""
+    seen_ended: int = 0
+    seen_changes: int = 0
+    """`ended`, and the job's changes, when the finder was last asked."""
+
+    open: tuple[OpenShare, ...] = ()
+    failed: tuple[ShareAttempt, ...] = ()
+    """The attempts that have landed nothing, while some of their problems are left."""
+    causes: tuple[int, ...] = ()
+    """See `Demand.causes`."""
+    started: int = 0
+    ended: int = 0
+    """The numbers of tasks that have started and ended."""
+    ended_at_fall: int = 0
+    """The number of tasks that had ended when the trend last advanced, or the finder got to a new stop."""
+    trend: Trend = Trend()
+    stops: tuple[int, ...] = ()
+    """The latest values of `Found.stop`. To come back to one of them is no progress."""
+    task_ms: int = 0
+    """The durations of the ended tasks, added up. No rule of the fold reads it."""
+
+    groundwork: str = ""
+    """The id of the task that lays the groundwork; empty if this job has had none."""
+    pilot_tasks: tuple[str, ...] = ()
+    accepted: int = 0
+    """The number of problems that the latest count leaves out, because users have accepted them."""
+    stops_early: bool = False
+    """The finder has stopped early in that count, perhaps at one of those."""
+    has_finder_failed: bool = False
+    """The finder's exit status in that count was not 0."""
+    lists: tuple[int, ...] = ()
+    """See `Quota.earlier_lists`."""
+
+    @property
+    def start(self) -> int:
+        return self.curve[0].left if self.curve else 0
+
+    @property
+    def left(self) -> int:
+        return self.curve[-1].left if self.curve else 0
+
+    @property
+    def idle_tasks(self) -> int:
+        """The number of tasks that are known to have ended since the last progress."""
+        return self.seen_ended - self.ended_at_fall
+
+
+def agents_of(spec: JobSpec) -> int:
+    return spec.parallel or DEFAULT_AGENTS * len(spec.pipeline.generate)
+
+
+def follow_trend(campaign: Campaign, count: int) -> tuple[Trend, bool]:
+    """Return the trend with a campaign's next count, and whether that count is an advance."""
+    risen = campaign.trend.risen + max(0, count - campaign.left) if campaign.curve else 0
+    trend = campaign.trend.updated(changes=campaign.seen_changes, risen=risen)
+    if not campaign.curve or count < trend.lowest:
+        return trend.updated(
+            lowest=count, rises_left=MIN_RISES + count // PROBLEMS_PER_RISE, mark=count
+        ), True
+    if count < trend.mark:
+        return trend.updated(mark=count), True
+    if trend.rises_left and trend.changes > campaign.trend.changes:
+        return trend.updated(rises_left=trend.rises_left - 1, mark=count), True
+    return trend, False
+
+
+def with_point(curve: tuple[CountPoint, ...], point: CountPoint) -> tuple[CountPoint, ...]:
+    """Add a count to a curve. If that is full, it keeps the last count of each hundredth of its time."""
+    if curve and curve[-1].left == point.left:
+        return curve
+    # Facts come from several clocks, and the curve must not turn back.
+    curve = (*curve, CountPoint(max(point.at, curve[-1].at), point.left) if curve else point)
+    if len(curve) <= MAX_POINTS:
+        return curve
+    span = curve[-1].at - curve[0].at + 1
+    slices = {(sample.at - curve[0].at) * (MAX_POINTS // 2) // span: sample for sample in curve[1:]}
+    return curve[0], *slices.values()

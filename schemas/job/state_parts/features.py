@@ -1,0 +1,272 @@
+"""The parts of a job's state and of a task's state: one struct for each feature.
+
+Each part names the module with its rules, which can't define it because they import the whole state.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Self
+
+import msgspec
+
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job_facts import MergeBegun, Submission
+from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.messages import AgentQuestion, UserMessage
+from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
+
+NEVER = 2**63 - 1
+"""A time later than any deadline."""
+
+
+class Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Base of the parts. A feature that is not in use takes almost no room in a stored state."""
+
+    def updated(self, **fields: Any) -> Self:
+        return msgspec.structs.replace(self, **fields)
+
+
+# Parts of a job -----------------------------------------------------------------------------------
+
+
+class Switches(Part, frozen=True, kw_only=True):
+    """The newer rules that a job's submission has switched on. Old logs fold without them."""
+
+    has_preflight: bool = False
+    """`prepare` and the check are tried before any agent starts."""
+    remembers_votes: bool = False
+    """Reviewers get earlier votes, a person's rejection holds, and an approval can survive a rework."""
+    has_pauses: bool = False
+    """The job gets heartbeats, and pauses move its deadlines."""
+    has_fresh_check: bool = False
+    """The job succeeds only after `prepare` and the check have passed from scratch."""
+    paces_goals: bool = False
+    """Only as many goals work at once as the budget is likely to pay for."""
+    allows_rise: bool = False
+    """A campaign's progress is judged by its `Trend`, and not by the count before."""
+    guides_campaign: bool = False
+    """A campaign's agents see its pilot and can't accept problems, and one that gives up is replaced."""
+    follows_ref: bool = False
+    """Kept changes are carried onto the tip of the ref, before the job's own work and after it."""
+
+
+class SubmissionState(Part, frozen=True, kw_only=True):
+    """The submissions of a job, and their answer. The rules are in `submission_replies`."""
+
+    first: Submission = Submission()
+    """The submission that created the job."""
+    unanswered: tuple[Submission, ...] = ()
+    refusal: Refusal | None = None
+    """The reason why the job could not begin."""
+
+
+class GoalCosts(Part, frozen=True, kw_only=True):
+    """What the goals of a job have cost, in billionths of a dollar. The rules are in `pacing`."""
+
+    open: Mapping[str, int] = {}
+    """The cost of each goal that has started and not ended, by the id of its unit."""
+    ended: int = 0
+    ended_nano_usd: int = 0
+    """The number of goals that have ended, and their cost together."""
+
+
+class AgentSlots(Part, frozen=True, kw_only=True):
+    """The use of agents by a job that limits their number. The rules are in `parallel`."""
+
+    working: tuple[str, ...] = ()
+    """The ids of the tasks that occupy an agent."""
+    queue: tuple[str, ...] = ()
+    """The ids of the tasks that wait for an agent, in order."""
+    costs: GoalCosts = GoalCosts()
+    lacks_money: bool = False
+    """The goals in the queue wait for money, not for an agent."""
+    pausing: tuple[str, ...] = ()
+    """The ids of the tasks whose rounds are being voided for lack of money."""
+
+
+class GateUse(Part, frozen=True, kw_only=True):
+    """A job's use of its workspace's gate. The rules are in `gate`."""
+
+    is_wanted: bool = False
+    """The job's proposals go through the gate, if the workspace has one."""
+    publishing: str = ""
+    """The id of the latest task that publishes while the job runs."""
+    is_publish_due: bool = False
+    """A change has landed through the gate since that task was dispatched."""
+
+
+class Following(Part, frozen=True, kw_only=True):
+    """A job's way to the tip of its ref. The rules are in `following` and `carrying`."""
+
+    pending: tuple[CarriedChange, ...] = ()
+    """The changes to carry that have no task yet."""
+    unlisted: int = 0
+    """The number of further changes, which the import had no room for."""
+    wave: tuple[str, ...] = ()
+    """The ids of the latest tasks that carry changes, in order; empty if the job has carried none."""
+    needs_check: bool = False
+    """The kept changes are still to be checked with the ref's new commits."""
+    delays_start: bool = False
+    """The job's own work starts after all this."""
+    imports: int = 0
+    """The number of times that the ref was read again."""
+    seen_changes: int = 0
+    """The number of the job's changes when that was last done; -1: it has to be repeated."""
+
+
+class InboxState(Part, frozen=True, kw_only=True):
+    """The messages and questions that a job has yet to deal with. The rules are in `conversations`."""
+
+    addressed: tuple[str, ...] = ()
+    """The ids of the tasks that may need another round for a message."""
+    has_questions: bool = False
+    """If false, no task waits for an answer."""
+    rules: tuple[UserMessage, ...] = ()
+    """The rules that users have given to all agents of this job. See `user_rules`."""
+
+
+class Membership(Part, frozen=True, kw_only=True):
+    """A job's place in its group. The rules are in `membership`."""
+
+    group: GroupSpec | None = None
+    stated_at: int = 0
+    """When these limits were stated; 0 if they are only a copy of an earlier job's."""
+    is_waiting: bool = False
+    chooses_workspace: bool = False
+    """The flag of the job's submission, kept for its import."""
+    usd: float = 0.0
+    """The group's budget when the job was admitted."""
+    is_approved: bool = False
+    """A person has approved the group's pilot through this job."""
+
+
+class WorkPause(Part, frozen=True, kw_only=True):
+    """A pause that a worker has reported."""
+
+    reason: str = ""
+    until: int = 0
+    """The time when the pause ends unless it is reported again, by the worker's clock."""
+
+
+class PauseState(Part, frozen=True, kw_only=True):
+    """The time in which a job could not run. The rules are in `pauses`."""
+
+    seen_at: int = 0
+    """The time when the orchestrator last wrote about the job's deadlines, by its clock."""
+    until: int = 0
+    """The end of the latest pause that moved the deadlines, by the same clock."""
+    total_ms: int = 0
+    """The time by which pauses have moved the deadlines."""
+    reported: WorkPause = WorkPause()
+    """The latest pause of a worker. No rule of the fold reads it."""
+
+
+class Closing(Part, frozen=True, kw_only=True):
+    """The attempts to close a job. The rules are in `ending`."""
+
+    attempts: int = 0
+    deadline: int = NEVER
+    """The time when the latest attempt is repeated. `NEVER`: no attempt waits for its answer."""
+    is_done: bool = False
+    """Nothing of the job lands any more."""
+
+
+# Parts of a task ----------------------------------------------------------------------------------
+
+
+class Dependencies(Part, frozen=True, kw_only=True):
+    """A task's place in the order of its job. The rules are in `needs`."""
+
+    needs: tuple[str, ...] = ()
+    """The ids of the tasks that must be done first."""
+    dependants: tuple[str, ...] = ()
+    """The ids of the tasks that need this one."""
+    is_blocked: bool = False
+    """The task's needs have not been met, so it was never dispatched."""
+
+
+class WaitState(Part, frozen=True, kw_only=True):
+    """The progress of a task's wait, which can extend its deadline. The rules are in `deadlines`."""
+
+    answered_before: int = 0
+    """The role's count in `JobState.answered` when the deadline was set. If it grows, the queue moves."""
+    reminders: int = 0
+    """The number of deadlines that have passed during the wait for a merge or for the gate."""
+    is_delayed: bool = False
+    """A worker has begun the merge, and can't finish it now."""
+
+    def reminded(self) -> Self:
+        """Return the part after one more of those deadlines."""
+        return self.updated(reminders=self.reminders + 1)
+
+
+class ConflictState(Part, frozen=True, kw_only=True):
+    """The resolution of a task's conflict. The rules are in `rounds`."""
+
+    merge: MergeBegun | None = None
+    """The latest merge of this round's proposal."""
+    proposed_at: int = 0
+    """The time when the first merge of that proposal began. No rule of the fold reads it."""
+    strategy: Strategy | None = None
+    """The strategy by which this round resolves a conflict of the previous round."""
+    after_rework: tuple[Strategy, ...] = ()
+    """The strategies that are left if the author can't resolve that conflict."""
+
+    def cleared(self) -> Self:
+        return self.updated(merge=None, strategy=None)
+
+
+class Acceptance(Part, frozen=True, kw_only=True):
+    """The progress of a held proposal. The rules are in `before_landing`."""
+
+    held: HeldProposal
+    round: int
+    """The round in which the author made the edits."""
+    tasks: tuple[str, ...] = ()
+    """The tasks of the present stage: the tester, the run of its tests, or the reviewers and the arbiter."""
+    approval: Approval | None = None
+    is_reworked: bool = False
+    """The approval is for the version before a conflict, and holds only if `held` has the same lines."""
+
+
+class Discussion(Part, frozen=True, kw_only=True):
+    """The earlier reviews of a task's change. The rules are in `earlier_votes`."""
+
+    votes: tuple[Ballot, ...] = ()
+    """The votes on earlier versions of the change, oldest first."""
+    reply: str = ""
+    """The agent's final message after the latest feedback."""
+    approval: Approval | None = None
+    """The approval of the latest held proposal, until that has landed."""
+
+
+class ConversationState(Part, frozen=True, kw_only=True):
+    """The exchange between a task's agent and the user. The rules are in `conversations`."""
+
+    question: AgentQuestion | None = None
+    """The agent's question, while it has no answer."""
+    delivered: int = 0
+    """The number of the last message that the agent has read."""
+
+
+class TaskControl(Part, frozen=True, kw_only=True):
+    """Why a task was stopped, or has another role. The rules are in `stopping` and `escalation`."""
+
+    stop_reason: str = ""
+    """Set from the request to stop the task until it is continued, unless it lands first."""
+    nano_usd: int = 0
+    """The cost of its calls since it was last continued, if the job limits that."""
+    escalated_from: str = ""
+    """The role that has failed at the task."""
+    dropped_round: int | None = None
+    """The round after which a user has given the task up."""
+
+
+class ExtraRounds(Part, frozen=True, kw_only=True):
+    """The rounds of a task that don't count against `max_rounds`. The rule is `Step.last_round`."""
+
+    free: int = 0
+    """Rounds that were granted, such as for a question or for the release of an accepted proposal."""
+    overtaken: int = 0
+    """Reviews, test runs and reworks whose file changed in the meantime."""

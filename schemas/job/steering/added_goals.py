@@ -1,0 +1,41 @@
+"""Adds a goal to a running job. It shares the job's branch, check, reviewers and budget."""
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.branch.carrying import own_units
+from codeconvoy.schemas.job.life_cycle.beginning import unplannable
+from codeconvoy.schemas.job.reviews.stages import start_goal
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_spec import JobMode, TaskSpec
+
+
+def listed_goals(job: JobState) -> tuple[TaskSpec, ...]:
+    """Return the tasks to which a goal can be added; none for a job on files, a campaign, or a mere plan."""
+    spec = job.spec
+    if spec is None or spec.mode != JobMode.GOALS or spec.until or spec.plan_only:
+        return ()
+    return job.planned.tasks if job.planned else spec.tasks
+
+
+def add_goal(step: Step, goal: str) -> None:
+    """Give a goal to the role whose turn it is.
+
+    Raises:
+        BadInput: the job has no list of goals, or the list is full.
+    """
+    if not (listed := listed_goals(step.job)):
+        raise BadInput("job_id", "the job has no list of goals", "Start another job: convoy run GOAL")
+    roles = list(dict.fromkeys(task.role for task in listed))
+    added = TaskSpec(role=roles[len(listed) % len(roles)], goal=goal)
+    tasks = (*listed, added)
+    if (error := unplannable(tasks)) is not None:
+        raise error
+    # A retry finds the job's tasks in these lists, and so does a job that has not begun yet.
+    if step.job.planned is not None:
+        step.change(planned=replace(step.job.planned, tasks=tasks))
+    else:
+        step.change(spec=replace(step.spec, tasks=tasks))
+    if own_units(step):
+        start_goal(step, added, len(tasks))

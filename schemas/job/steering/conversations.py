@@ -1,0 +1,202 @@
+"""Passes users' messages to the agents of a job, and has tasks wait for the answers to their questions.
+
+A running agent reads its messages from the projection, and its result names the last one that it has read. If
+a later one is left when the task's unit ends, the task gets another round.
+
+A question ends its round. The task is then suspended, and occupies no agent.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.campaign.tasks import without_claims
+from codeconvoy.schemas.job.reviews.stages import advance
+from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.steering.resuming import resume_task
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job.user_rules import check_rules, with_rules
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import MessageSent, RuleAdded
+from codeconvoy.schemas.messages import (
+    MAX_QUESTION_CHARS,
+    MAX_QUESTIONS,
+    MAX_UNREAD_BYTES,
+    AgentQuestion,
+    UserMessage,
+    new_rule,
+)
+from codeconvoy.schemas.reasons import UnansweredQuestion
+from codeconvoy.schemas.results import Asked
+from codeconvoy.schemas.tasks import EditWork
+
+NO_ANSWER = "Nobody has answered. Decide yourself, and name your assumption in the commit message."
+
+
+def with_message(state: TaskState, sent: MessageSent) -> TaskState:
+    """Return a task with one more message, which also answers its open question.
+
+    Raises:
+        BadInput: the task can't take the message.
+    """
+    _check_recipient(state, sent)
+    if sum(map(_size, state.unread)) + len(sent.text.encode()) > MAX_UNREAD_BYTES:
+        reason = f"the messages of this round would have more than {MAX_UNREAD_BYTES:,} bytes"
+        raise BadInput("text", reason, "Send it when the agent has finished")
+    return _append(state, sent.text, sent.by)
+
+
+def without_answer(state: TaskState) -> TaskState:
+    return _append(state, NO_ANSWER, "") if state.question else state
+
+
+def _check_recipient(state: TaskState, sent: MessageSent) -> None:
+    task, question = state.task, state.question
+    if not kind_of(task.work).takes_messages:
+        reason = f"task {task.task_id} of role {task.role} is not the author of a change"
+        raise BadInput("task_id", reason, "Only authors take messages: `convoy tasks` lists them")
+    if sent.question and (question is None or question.number != sent.question):
+        reason = f"task {task.task_id} has no open question"
+        if question is not None:
+            reason += f" {sent.question}"
+        raise BadInput("question", reason, "It may be answered already. `convoy tell` sends a message anyway")
+    can_resume = state.is_stopped and not state.is_blocked
+    if question is None and not can_resume and state.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED):
+        remedy = f"Continue its job first: convoy retry {task.job_id}"
+        raise BadInput("task_id", f"task {task.task_id} was {state.status}", remedy)
+
+
+def _append(state: TaskState, text: str, by: str) -> TaskState:
+    question = state.question.text if state.question else ""
+    new = UserMessage(
+        number=state.task.last_message + 1,
+        text=text,
+        by=by,
+        question=question,
+        is_follow_up=state.status is TaskStatus.DONE,
+    )
+    messages = (*state.task.messages, new)
+    # Read messages stay while there is room, for reviewers and for agents without a conversation.
+    while messages[0].number <= state.delivered and sum(map(_size, messages)) > MAX_UNREAD_BYTES:
+        messages = messages[1:]
+    work = replace(state.task.work, messages=messages)
+    conversation = state.conversation.updated(question=None)
+    return replace(state, task=replace(state.task, work=work), conversation=conversation)
+
+
+def _size(message: UserMessage) -> int:
+    return len(f"{message}{message.by}".encode())
+
+
+def on_message(step: Step, state: TaskState, sent: MessageSent) -> None:
+    """Give a message to a task of a running job.
+
+    Raises:
+        BadInput: the task can't take it.
+    """
+    state = with_message(state, sent)
+    if state.is_stopped:
+        resume_task(step, state)
+        return
+    step.put_task(state)
+    if state.status is TaskStatus.ASKING:
+        end_wait(step, state)
+    elif sent.task_id not in step.job.inbox.addressed:
+        step.change(inbox=step.job.inbox.updated(addressed=(*step.job.inbox.addressed, sent.task_id)))
+
+
+def on_rule(step: Step, added: RuleAdded) -> None:
+    """Add a rule for all agents. Those of dispatched rounds find it among their messages.
+
+    Raises:
+        BadInput: the job's rules would be too long.
+    """
+    rule = new_rule(added.text, added.by)
+    check_rules((*step.job.rules, rule))
+    step.change(inbox=step.job.inbox.updated(rules=(*step.job.inbox.rules, rule)))
+    for state in list(step.tasks.values()):
+        if state.status is TaskStatus.DISPATCHED and kind_of(state.task.work).takes_messages:
+            step.put_task(with_rules(state, step.job.rules))
+
+
+def note_missed_rules(step: Step, state: TaskState) -> None:
+    """Have a task that lands without a rule get another round, as for any other message."""
+    task_id, inbox = state.task.task_id, step.job.inbox
+    if any(message.is_rule for message in state.unread) and task_id not in inbox.addressed:
+        step.change(inbox=inbox.updated(addressed=(*inbox.addressed, task_id)))
+
+
+def deliver_messages(step: Step) -> None:
+    """Start another round of each task whose unit has ended without its latest message."""
+    ended = [
+        task_id for task_id in step.job.inbox.addressed if step.units[step.tasks[task_id].unit].stage.ended
+    ]
+    if not ended or step.job.ends_as is not None:
+        return
+    _mark_delivered(step, ended)
+    for task_id in ended:
+        state = step.tasks[task_id]
+        if state.unread and state.status in (TaskStatus.DONE, TaskStatus.FAILED):
+            unit = step.units[state.unit]
+            # A follow-up is new work, so it has all of its rounds again.
+            extra_rounds = state.extra_rounds.updated(free=state.task.round)
+            next_state = without_claims(state) if state.changed else state
+            step.send_again(replace(next_state, extra_rounds=extra_rounds), why=None)
+            step.put_unit(unit, stage=Stage.GENERATE, tasks=unit.authors, visits=unit.visits + 1, reason="")
+
+
+def _mark_delivered(step: Step, task_ids: Sequence[str]) -> None:
+    inbox = step.job.inbox
+    step.change(
+        inbox=inbox.updated(
+            addressed=tuple(task_id for task_id in inbox.addressed if task_id not in task_ids)
+        )
+    )
+
+
+def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
+    task, work = state.task, state.task.work
+    assert isinstance(work, EditWork), "only authors ask"
+    question = AgentQuestion(
+        number=work.questions + 1,
+        text=asked.question[:MAX_QUESTION_CHARS],
+        preamble=asked.preamble[-MAX_QUESTION_CHARS:],
+    )
+    state = replace(state.with_free_round(), troubles=(), reason="", coded_reason=None)
+    asking = replace(state, conversation=state.conversation.updated(question=question))
+    if state.unread and task.task_id in step.job.inbox.addressed and step.job.ends_as is None:
+        _mark_delivered(step, [task.task_id])
+        step.send_again(state, why=None)  # the message may settle the question
+    elif step.job.ends_as is not None or question.number > MAX_QUESTIONS:
+        _leave_unanswered(step, asking)
+    else:
+        task = replace(task, work=replace(work, questions=question.number))
+        step.suspend(replace(asking, task=task), TaskEvent.ASKED, conflict=state.conflict.cleared())
+        step.change(inbox=step.job.inbox.updated(has_questions=True))
+
+
+def end_wait(step: Step, state: TaskState) -> None:
+    step.restart_deadline()
+    step.resume(state)
+
+
+def give_up_questions(step: Step) -> None:
+    """End the tasks that ask, if the job is ending, or has nothing else to do and does not wait."""
+    if not step.job.inbox.has_questions:
+        return
+    active = (state for state in step.tasks.values() if state.status.is_open and not state.is_blocked)
+    if step.job.ends_as is None and (
+        step.spec.human.waits or any(state.question is None for state in active)
+    ):
+        return
+    for state in list(step.tasks.values()):
+        if state.status is TaskStatus.ASKING:
+            _leave_unanswered(step, state)
+    step.change(inbox=step.job.inbox.updated(has_questions=False))
+
+
+def _leave_unanswered(step: Step, state: TaskState) -> None:
+    assert state.question is not None, "the task has asked"
+    step.move(state, TaskEvent.FAILED, reason=UnansweredQuestion(state.question.text))
+    advance(step, state.unit)

@@ -1,0 +1,120 @@
+"""Plans a follow-up: the job that takes messages to the agents of jobs that have ended."""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.cost import with_earlier_cost
+from codeconvoy.schemas.job.reviews.earlier_votes import with_veto
+from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
+from codeconvoy.schemas.job.scheduling.needs import unmet_needs
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskSpec
+from codeconvoy.schemas.tasks import EditWork, ImportWork
+
+
+def follow_up(
+    job: JobState, states: Sequence[TaskState], attempt: int = 0, jobs: Sequence[JobState] = ()
+) -> JobSpec:
+    """Return a job with the settings of `job` that continues these tasks, and those that they have blocked.
+
+    Its key follows from the tasks, so a repeated command starts no second job. `attempt` counts earlier
+    follow-ups that could not begin. `jobs` are those of `with_free_choice`.
+    """
+    assert job.spec is not None, "a job with tasks has a spec"
+    key = ids.derived("follow-up", attempt, *sorted(state.task.task_id for state in states))
+    states = (*states, *_unblocked(job, states))
+    names = {state.task.task_id: state.name for state in states if state.task.job_id == job.job_id}
+    tasks, continued = [], []
+    for index, state in enumerate(states):
+        task, work = state.task, state.task.work
+        assert isinstance(work, EditWork), "only authors take messages"
+        tasks.append(
+            TaskSpec(
+                role=task.role,
+                path=task.path,
+                goal=task.goal,
+                also=work.also,
+                writes=work.writes,
+                reads=task.reads,
+                id=names.get(task.task_id, ""),
+                needs=tuple(names[need] for need in state.needs if need in names),
+                priority=task.priority,
+            )
+        )
+        has_fault = state.status is not TaskStatus.DONE and not task.is_confirmation
+        feedback = "".join(work.feedback[-1:])[:MAX_REASON_CHARS] if has_fault else ""
+        retried = RetriedTask(
+            index=index,
+            continues=(task.task_id, *work.continues),
+            messages=work.messages,
+            is_carrying=work.carried is not None and state.status is not TaskStatus.DONE,
+            feedback=feedback,
+        )
+        continued.append(with_veto(job, state, retried))
+    retry = Retry(
+        tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rule_texts
+    )
+    return with_free_choice(job, with_earlier_cost(with_tasks(job.spec, tasks, retry), job), jobs)
+
+
+def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState]:
+    """Yield the authors that have never started, and lack nothing but these tasks."""
+    included = {state.task.task_id for state in states}
+    pending = [state for state in states if state.task.job_id == job.job_id]
+    while pending:
+        for task_id in pending.pop().dependencies.dependants:
+            state = job.tasks[task_id]
+            is_candidate = (
+                state.is_blocked
+                and not state.is_stopped
+                and isinstance(state.task.work, EditWork)
+                and task_id not in included
+            )
+            if is_candidate and all(need.task.task_id in included for need in unmet_needs(job, state)):
+                included.add(task_id)
+                pending.append(state)
+                yield state
+
+
+def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpec:
+    """Return a job with the same settings that does only these tasks."""
+    human = replace(spec.human, at_terminal=False, confirms_unchecked=False)
+    return replace(
+        spec,
+        files=(),
+        exclude=(),
+        planner="",
+        until="",
+        pilot=0,
+        groundwork="",
+        plans_goals=False,
+        tasks=tuple(tasks),
+        retry=replace(retry, finder=spec.until or spec.retry.finder),
+        human=human,
+    )
+
+
+def with_free_choice(job: JobState, spec: JobSpec, jobs: Sequence[JobState] = ()) -> JobSpec:
+    """If the fleet chose a job's workspace, let it choose again: the branch may be merged or deleted.
+
+    A retry may name the workspace of its earlier attempt, so these are looked up in `jobs`.
+    """
+    works = (state.task.work for attempt in _attempts(job, jobs) for state in attempt.tasks.values())
+    if not any(isinstance(work, ImportWork) and work.chooses_workspace for work in works):
+        return spec
+    retry = replace(spec.retry, since=-1)
+    if job.spec is not None and job.imported is not None and not spec.owner:
+        retry = replace(retry, workspace=job.spec.workspace)
+    return replace(spec, workspace="", retry=retry)
+
+
+def _attempts(job: JobState, jobs: Sequence[JobState]) -> Iterator[JobState]:
+    """Yield a job, the one that it retries, and so on."""
+    unseen = {other.job_id: other for other in jobs}
+    attempt: JobState | None = job
+    while attempt is not None:
+        yield attempt
+        attempt = unseen.pop(attempt.spec.retry.job, None) if attempt.spec else None

@@ -1,0 +1,123 @@
+"""Stops single tasks, at a person's request or at their limit of cost. The job goes on without them.
+
+A round that a worker may have is voided, so `proposals` decides a race with its landing: if the change has
+landed first, the task is done. Otherwise it ends as cancelled, and its unit fails. Its draft stays.
+"""
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.budget import NANO, Amounts, dollars
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.reviews.before_landing import advance_held
+from codeconvoy.schemas.job.reviews.stages import advance
+from codeconvoy.schemas.job.scheduling.parallel import starts_agent
+from codeconvoy.schemas.job.state import JobState, TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus, StopRequested, TaskDropped
+
+_NOT_DISPATCHED = (TaskStatus.WAITING, TaskStatus.HELD, TaskStatus.ASKING)
+"""No worker and no person has the open round of such a task, so it needs no void."""
+
+
+def author_of(job: JobState | Step, state: TaskState) -> TaskState:
+    """Return the task that `convoy cancel` and `convoy retry` apply to: a reviewer stands for its author.
+
+    Raises:
+        BadInput: the task is no part of an author's work.
+    """
+    author = job.tasks[state.author] if state.author else state
+    if not kind_of(author.task.work).takes_messages:
+        reason = f"task {state.task.task_id} of role {state.task.role} is not the author of a change"
+        raise BadInput("task_id", reason, f"Name its job instead: {state.task.job_id}")
+    return author
+
+
+def on_stop_requested(step: Step, state: TaskState, request: StopRequested) -> None:
+    """Stop an author, with the tester and the reviewers of its proposal. One that has ended stays as it is.
+
+    Raises:
+        BadInput: the task is no author.
+    """
+    author = author_of(step, state)
+    if not author.status.is_open or author.is_stopped:
+        return
+    explanation = f" ({request.reason})" if request.reason else ""
+    reason = f"stopped by {request.by}{explanation}"[:MAX_REASON_CHARS]
+    helpers = author.acceptance.tasks if author.acceptance else ()
+    for task_id in (author.task.task_id, *helpers):  # the author first, or its review would go on
+        if step.tasks[task_id].status.is_open:
+            _stop(step, step.tasks[task_id], reason)
+
+
+def _stop(step: Step, state: TaskState, reason: str) -> None:
+    if state.waits_for_person:
+        step.restart_deadline()
+    state = _marked(state, reason)
+    if state.status in _NOT_DISPATCHED:
+        end_stopped(step, state)
+    elif (voided := step.move(state, TaskEvent.GIVEN_UP, reason=reason)) is not None:
+        step.void(voided)
+    else:  # its round is being voided already
+        step.put_task(state)
+
+
+def _marked(state: TaskState, reason: str) -> TaskState:
+    return replace(state, control=state.control.updated(stop_reason=reason))
+
+
+def end_stopped(step: Step, state: TaskState) -> None:
+    reason, task_id, slots = state.control.stop_reason, state.task.task_id, step.job.slots
+    step.move(state, TaskEvent.CANCELLED, reason=reason, queued=None, troubles=())
+    if task_id in slots.queue:
+        step.change(slots=slots.updated(queue=tuple(queued for queued in slots.queue if queued != task_id)))
+    if kind_of(state.task.work).is_essential:
+        step.ends(JobStatus.FAILED, reason)
+    advance_held(step, state.author)
+    advance(step, state.unit)
+
+
+def on_dropped(step: Step, fact: TaskDropped) -> None:
+    """Mark a task as given up. No rule of the fold reads the mark: views and retries do."""
+    state = step.tasks.get(fact.task_id)
+    if state is not None and state.status.is_unfinished and state.task.round == fact.round:
+        step.put_task(replace(state, control=state.control.updated(dropped_round=fact.round)))
+
+
+# The limit of cost --------------------------------------------------------------------------------
+
+
+def count_call(step: Step, task_id: str, spent: Amounts) -> None:
+    """Add the cost of a call to its task, if the job limits that."""
+    if step.spec.budget.task_usd and not step.job.ended and (state := step.tasks.get(task_id)) is not None:
+        control = state.control.updated(nano_usd=state.control.nano_usd + spent.nano_usd)
+        step.put_task(replace(state, control=control))
+
+
+def with_cost_stop(step: Step, state: TaskState) -> TaskState:
+    """Return a task that needs its agent again, marked as stopped if it has reached its limit."""
+    spent, limit = state.control.nano_usd / NANO, step.spec.budget.task_usd
+    if state.is_stopped or not 0 < limit <= spent:
+        return state
+    return _marked(state, f"stopped after {dollars(spent)}, since a task may cost {dollars(limit)}")
+
+
+def stop_if_over_limit(step: Step, task_id: str, round_: int) -> None:
+    """Stop an agent that begins a call beyond its limit. Its worker may not know what a killed one spent."""
+    state = step.tasks.get(task_id)
+    if state is None or (state.status, state.task.round) != (TaskStatus.DISPATCHED, round_):
+        return
+    if not step.job.ended and (marked := with_cost_stop(step, state)).is_stopped:
+        _stop(step, marked, marked.control.stop_reason)
+
+
+def stop_costly_rounds(step: Step) -> None:
+    """End the tasks that this step would dispatch to an agent although they have reached their limit."""
+    while step.spec.budget.task_usd and (
+        task_ids := step.take_dispatched(
+            lambda task: starts_agent(task) and with_cost_stop(step, step.tasks[task.task_id]).is_stopped
+        )
+    ):
+        for task_id in task_ids:
+            end_stopped(step, with_cost_stop(step, step.tasks[task_id]))

@@ -1,0 +1,188 @@
+"""Handles the facts about waits: deadlines, delays of workers, and merges that begin."""
+
+import msgspec
+
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.branch.gate import on_late_gate
+from codeconvoy.schemas.job.life_cycle.ending import ask_to_close, give_up
+from codeconvoy.schemas.job.life_cycle.prepare_runs import on_preparing
+from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
+from codeconvoy.schemas.job.steering.conversations import end_wait, without_answer
+from codeconvoy.schemas.job.step import Dispatch, Propose, Step, more, task_for_worker
+from codeconvoy.schemas.job_facts import (
+    DeadlinePassed,
+    JobStatus,
+    MergeBegun,
+    TaskDelayed,
+    TaskDispatched,
+    TasksWaiting,
+)
+from codeconvoy.schemas.proposals import Unmerged
+from codeconvoy.schemas.votes import PERSON
+
+
+def current(step: Step, task_id: str, round_: int) -> TaskState | None:
+    """Return a task if this round of it is open."""
+    state = step.tasks.get(task_id)
+    return state if state is not None and state.task.round == round_ and state.status.is_open else None
+
+
+def on_dispatched(step: Step, fact: TaskDispatched) -> None:
+    """Set the missing deadlines. A repeated fact may belong to an earlier wait, and is ignored."""
+    job = step.job
+    if fact.deadline <= job.passed:
+        return
+    if not fact.task_id:
+        if fact.round == 0 and job.deadline < 0:
+            step.change(deadline=fact.deadline)
+        elif fact.round == job.closing.attempts and job.closing.deadline < 0:
+            step.change(closing=job.closing.updated(deadline=fact.deadline))
+    for task_id, round_ in (
+        (fact.task_id, fact.round),
+        *((other.task_id, other.round) for other in fact.also),
+    ):
+        state = current(step, task_id, round_)
+        if state is not None and state.deadline < 0:
+            wait = state.wait.updated(answered_before=job.answered.get(state.task.role, 0))
+            step.put_task(msgspec.structs.replace(state, deadline=fact.deadline, wait=wait))
+
+
+def on_waiting(step: Step, fact: TasksWaiting) -> None:
+    """Note that a queue moves, as an answer from it does. An author's round may wait for a merge worker."""
+    dispatched = (state for state in step.tasks.values() if state.status is TaskStatus.DISPATCHED)
+    for role in sorted({state.task.role for state in dispatched if task_for_worker(state).role == fact.role}):
+        step.change(answered=more(step.job.answered, role))
+
+
+def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
+    """End a wait that was too long. If the timestamp is before the deadline, that has moved since."""
+    job = step.job
+    if not fact.task_id:
+        if fact.round == 0 and job.status is JobStatus.RUNNING and 0 <= job.deadline <= timestamp:
+            _on_late_job(step)
+        elif fact.round == job.closing.attempts and 0 <= job.closing.deadline <= timestamp:
+            step.change(passed=max(job.passed, job.closing.deadline))
+            ask_to_close(step)
+        return
+    state = current(step, fact.task_id, fact.round)
+    if state is None or not 0 <= state.deadline <= timestamp:
+        return
+    step.change(passed=max(job.passed, state.deadline))
+    if state.status is TaskStatus.ASKING:
+        end_wait(step, without_answer(state))
+        return
+    if state.status is TaskStatus.MERGING:
+        _on_late_merge(step, state)
+        return
+    if state.status is TaskStatus.QUEUED:
+        on_late_gate(step, state)
+        return
+    is_dispatched, role = state.status is TaskStatus.DISPATCHED, state.task.role
+    if is_dispatched and not any(trouble.round == fact.round for trouble in state.troubles):
+        if (
+            job.answered.get(role, 0) > state.wait.answered_before
+        ):  # its queue moves: it may not have had its turn yet
+            step.put_task(msgspec.structs.replace(state, deadline=step.no_deadline_yet))
+            return
+        state = step.trouble(
+            state, f"no worker of role {role} has answered; is `convoy worker {role}` running?"
+        )
+    reason = state.reason if state.status is TaskStatus.VOIDED else _why_late(step, state)
+    late = step.move(state, TaskEvent.LATE, reason=reason)
+    assert late is not None, "every wait has a deadline"
+    if late.status is TaskStatus.LAST_CALL:
+        step.commands.append(Dispatch(msgspec.structs.replace(task_for_worker(state), is_last_call=True)))
+    else:
+        step.void(late)
+
+
+def _on_late_job(step: Step) -> None:
+    job, spec = step.job, step.spec
+    if job.campaign.pilot is Pilot.WAITING:
+        give_up(step, JobStatus.PARTIAL, f"nobody approved the pilot within {spec.human.deadline_seconds} s")
+    elif _waits_for_people(step):
+        step.change(passed=max(job.passed, job.deadline), deadline=step.no_deadline_yet)
+    else:
+        give_up(step, JobStatus.TIMED_OUT, f"not done after {spec.deadline_seconds} s{_delays(step)}")
+
+
+def _waits_for_people(step: Step) -> bool:
+    """Return whether the job waits only for people. Those waits have deadlines of their own."""
+    waiting = [state for state in step.tasks.values() if state.status.is_open and not state.is_blocked]
+    return bool(waiting) and all(
+        state.waits_for_person or state.status is TaskStatus.HELD for state in waiting
+    )
+
+
+def _on_late_merge(step: Step, state: TaskState) -> None:
+    """Go on waiting for a merge: its author has done its part, and is not asked again for a long queue.
+
+    The merge is dispatched once more, in case it was lost. One that a worker could not make in all that time
+    is given up, for the next strategy.
+    """
+    begun, merge = state.merge, task_for_worker(state)
+    late = step.move(state, TaskEvent.LATE, wait=state.wait.reminded())
+    assert late is not None, "a merge is waited for until it is answered"
+    if begun is not None and state.wait.is_delayed:
+        unmerged = Unmerged(merge=begun.merge, reason=_why_late(step, state)[:MAX_REASON_CHARS])
+        step.commands.append(Propose(state.task.task_id, state.task.round, unmerged))
+    else:
+        step.trouble(late, f"its merge waits for role {merge.role}; is `convoy worker {merge.role}` running?")
+        step.commands.append(Dispatch(merge))
+
+
+def _why_late(step: Step, state: TaskState) -> str:
+    spec = step.spec
+    if state.task.role == PERSON:
+        return f"nobody decided within {spec.human.deadline_seconds} s"
+    if state.waits_for_person:
+        return f"no person resolved the conflict within {spec.human.deadline_seconds} s"
+    last = state.troubles[-1]
+    often = f", in {last.rounds} rounds" if last.rounds > 1 else ""
+    return f"not done within {spec.round_seconds} s{often}: {last.reason}"
+
+
+def _delays(step: Step) -> str:
+    """Describe the most frequent delay of the open tasks, as a suffix for the job's reason."""
+    waiting = [state for state in step.tasks.values() if state.status.is_open]
+    last = (f"{state.task.role}: {state.troubles[-1].reason}" for state in waiting if state.troubles)
+    reason, count = most_frequent(last)
+    return f"; {count} of {len(waiting)} open tasks were delayed: {reason}" if count else ""
+
+
+def on_delayed(step: Step, fact: TaskDelayed) -> None:
+    """Record why a round is delayed. A delayed merge has reached a worker, so its deadline starts again."""
+    if fact.is_preparing:
+        on_preparing(step, fact)
+        return
+    state = current(step, fact.task_id, fact.round)
+    if state is None:
+        return
+    begun = state.merge
+    state = step.trouble(state, fact.reason)
+    is_merge = state.status is TaskStatus.MERGING and begun is not None and begun.merge.number == fact.merge
+    if is_merge and not state.wait.is_delayed:
+        wait = state.wait.updated(is_delayed=True, reminders=0)
+        step.put_task(msgspec.structs.replace(state, wait=wait, deadline=step.no_deadline_yet))
+
+
+def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
+    """Wait for the merge of a task's proposal. A closed job merges nothing."""
+    state = current(step, fact.task_id, fact.round)
+    if state is None or step.job.is_closed:
+        return
+    if state.merge is not None and fact.merge.number <= state.merge.merge.number:
+        return
+    if state.queued is not None and fact.merge.number <= state.queued.merges:
+        return
+    proposed_at = state.conflict.proposed_at if state.merge is not None else timestamp
+    begun = step.move(
+        state,
+        TaskEvent.MERGE_BEGUN,
+        conflict=state.conflict.updated(merge=fact, proposed_at=proposed_at),
+        wait=state.wait.updated(is_delayed=False, reminders=0),
+    )
+    if begun is not None and state.merge is None:
+        step.count(conflicts=1)

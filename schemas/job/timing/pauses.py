@@ -1,0 +1,95 @@
+"""Keeps the time in which a job could not run out of its deadlines.
+
+While a job is open, the orchestrator writes to its log at least once a beat. If it finds that it is late for
+that, the fleet has not run since the last such fact: the machine slept, the fleet was stopped, or its broker
+or Redis was unavailable. So a pause is found from the log alone, also by a new process without any state.
+
+Workers report their own pauses, a minute or two at a time. A pause whose cause ends early, or whose worker
+dies, thus ends by itself.
+
+Either fact moves all deadlines. Time in which several pauses overlap counts once.
+"""
+
+import msgspec
+
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state_parts.features import NEVER, WorkPause
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_facts import FleetPaused, WorkPaused
+
+BEAT_SECONDS = (2, 60)
+"""The shortest and the longest beat."""
+BEATS_PER_DEADLINE = 20
+"""Pauses are measured to a beat, so a job with short deadlines has a short beat."""
+LATE_SECONDS = 5
+"""An orchestrator that runs is never so late."""
+
+
+def beat_of(job: JobState) -> int:
+    assert job.spec is not None, "a job without a spec has no deadlines"
+    shortest, longest = BEAT_SECONDS
+    seconds = min(job.spec.deadline_seconds, job.spec.round_seconds) // BEATS_PER_DEADLINE
+    return 1000 * min(max(shortest, seconds), longest)
+
+
+def next_beat(job: JobState) -> int:
+    """Return when a heartbeat is due, in milliseconds since the epoch."""
+    return job.pauses.seen_at + beat_of(job) if job.pauses.seen_at else NEVER
+
+
+def find_pause(job: JobState, deadline: int, now: int) -> FleetPaused | None:
+    """Return the pause that ends now, if the orchestrator is late for a heartbeat or for this deadline."""
+    due = min(next_beat(job), max(deadline, job.pauses.seen_at) if deadline >= 0 else NEVER)
+    is_late = job.pauses.seen_at and now - due > 1000 * LATE_SECONDS
+    return FleetPaused(since=job.pauses.seen_at, until=now) if is_late else None
+
+
+def note_running(step: Step, timestamp: int) -> None:
+    if timestamp > step.job.pauses.seen_at and step.job.switches.has_pauses and not step.job.ended:
+        step.change(pauses=step.job.pauses.updated(seen_at=timestamp))
+
+
+def on_paused(step: Step, fact: FleetPaused | WorkPaused, timestamp: int) -> None:
+    if isinstance(fact, FleetPaused):
+        on_fleet_paused(step, fact)
+    else:
+        _on_work_paused(step, fact, timestamp)
+
+
+def on_fleet_paused(step: Step, fact: FleetPaused) -> None:
+    _pause_until(step, fact.until, fact.since)
+    # A deadline that was computed before the pause may still be on its way to the log.
+    step.change(passed=max(step.job.passed, fact.until))
+    note_running(step, fact.until)
+
+
+def _on_work_paused(step: Step, fact: WorkPaused, timestamp: int) -> None:
+    """Move the deadlines by the time for which a worker waits.
+
+    The worker's clock may differ from the one that sets deadlines, by which it is at most a beat after
+    `seen_at` now.
+    """
+    job, length = step.job, 1000 * fact.seconds
+    reported = WorkPause(reason=fact.reason[:MAX_REASON_CHARS], until=timestamp + length)
+    step.change(pauses=job.pauses.updated(reported=reported))
+    if job.pauses.seen_at:
+        _pause_until(step, next_beat(job) + length)
+
+
+def _pause_until(step: Step, until: int, since: int = 0) -> None:
+    job = step.job
+    length = until - max(since, job.pauses.seen_at, job.pauses.until)
+    if length <= 0:
+        return
+
+    def moved(deadline: int) -> int:
+        return min(deadline + length, NEVER) if deadline > 0 else deadline
+
+    step.change(
+        deadline=moved(job.deadline),
+        closing=job.closing.updated(deadline=moved(job.closing.deadline)),
+        pauses=job.pauses.updated(until=until, total_ms=job.pauses.total_ms + length),
+    )
+    for state in [task for task in step.tasks.values() if task.status.is_open and 0 < task.deadline < NEVER]:
+        step.put_task(msgspec.structs.replace(state, deadline=moved(state.deadline)))

@@ -1,0 +1,137 @@
+"""Finders with pipes, in a real shell."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from codeconvoy.schemas.errors import UnreadableFinder
+from codeconvoy.workers.campaigns.listed_problems import FinderRun, read_listing
+from codeconvoy.workers.campaigns.shell import (
+    STATUSES,
+    STDERR,
+    STDOUT,
+    ignores_missing_program,
+    read_statuses,
+    shell_script,
+)
+
+TOOLS = """
+lint() { echo 'a.py:1: E1 long'; echo 'b.py:2: E2 unused'; echo 'Found 2 errors.'; return 1; }
+tsc() { echo 'a.ts(1,7): error TS1110: Type expected.'; return 2; }
+mypy() { echo 'a.py: error: Duplicate module'; return 2; }
+"""
+
+
+@pytest.fixture
+def run(tmp_path):
+    def run(command):
+        (tmp_path / STATUSES).touch()
+        argv = ["sh", "-c", shell_script(TOOLS + command)]
+        status = subprocess.run(argv, cwd=tmp_path, env={**os.environ, "HOME": str(tmp_path)}).returncode
+        return FinderRun(
+            command=command,
+            status=status,
+            stdout=(tmp_path / STDOUT).read_text(),
+            stderr=(tmp_path / STDERR).read_text(),
+            pipes=read_statuses((tmp_path / STATUSES).read_text()),
+            lacks_program=ignores_missing_program((tmp_path / STATUSES).read_text()),
+        )
+
+    return run
+
+
+def listed(run):
+    return read_listing(run, {"a.py", "b.py", "a.ts", "tsconfig.json"})
+
+
+@pytest.mark.parametrize(
+    ("command", "pipes"),
+    [
+        ("cd / && pwd 2>&1 | cat; pwd", [(0, 0)]),
+        ("echo 'a | b' \"c | d\" e\\|f || echo no # it's | not", []),
+        ("set -e; false | cat; echo $?; (exit 3) | cat; false; echo on", [(1, 0), (3, 0)]),
+        ("for x in a b; do echo $x | grep a; echo $?; done", [(0, 0), (0, 1)]),
+        ("(cd / && (exit 2) | cat); f() { (exit 3) | cat; echo $?; }; f", [(2, 0), (3, 0)]),
+        ("set -eu; x=$(false | cat); (trap 'echo own' EXIT; exit 4) || echo $?", [(1, 0)]),
+        (r"echo *.{js,ts} 'a\nb' | cat", [(0, 0)]),
+        ("case a in a|b) false | sort;; esac", [(1, 0)]),
+        ("cat <<END | sort\nb | c\na\nEND", [(0, 0)]),
+    ],
+)
+def test_the_shell_reports_its_pipes_and_changes_neither_output_nor_status(run, command, pipes):
+    plain = subprocess.run(["sh", "-c", command], capture_output=True, text=True)
+    ours = run(command)
+    assert (ours.status, ours.stdout, ours.stderr) == (plain.returncode, plain.stdout, plain.stderr)
+    assert ours.pipes == pipes
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "lint | grep E3",
+        "lint | grep E3 | sort",
+        "lint | grep E3 || true",
+        "lint | grep -v ': E'",
+        "(lint; echo 'warning: no cache' >&2; exit 1) | grep E3",
+        "(lint; echo 'Installed 1 package in 2ms' >&2; exit 1) | grep E3",
+        "(lint; echo 'error Command failed with exit code 1.' >&2; exit 1) | grep E3",
+        r"(lint; printf '/lib/x.py:3: UserWarning: old\n  import y\n' >&2; exit 1) | grep E3",
+        "(echo 'using the cache' >&2) | grep E3",
+        "echo 'All checks passed!' | grep E3",
+        "echo /dev/null | xargs grep -n x | sort",
+        "tsc | grep TS7006",
+        "(mypy 2>&1 || true) | grep E3",
+        "grep x /dev/null || true",
+        "absent 2>/dev/null || grep x /dev/null",
+        "tsc >out; grep TS7006 out",
+    ],
+)
+def test_a_filter_without_a_match_proves_zero(run, command):
+    assert listed(run(command)).problems == []
+
+
+@pytest.mark.parametrize(
+    ("command", "cause"),
+    [
+        ("mypy | grep E1", "statuses 2 . 1"),
+        ("(exit 2) | sort; true", "statuses 2 . 0"),
+        ("absent 2>/dev/null | grep E1 || true", "statuses 127"),
+        ("absent 2>/dev/null | cat; lint", "statuses 127"),
+        ("(echo 'no such option' >&2; exit 1) | grep E1", "no such option"),
+        ("(tsc; echo 'out of memory' >&2; exit 2) | grep E3", "out of memory"),
+        ("(lint; exit 137) | grep E1", "statuses 137"),
+        ("lint | grep '[' 2>/dev/null | sort", " 2 . 0"),
+        ("seq 1000000 | head -1 | grep E2", "cuts off"),
+        ("lint | head -1 | grep E2", "cuts off"),
+        ("lint | grep -q E1", "printed nothing|cuts off"),
+        ("lint | tail -1", "reported a failure"),
+        ("lint | wc -l", "names no file"),
+        ("lint | awk '{' || true", "statuses"),
+        ("absent 2>/dev/null || true", "could not start"),
+        ("(absent 2>&1 || true) | grep E1", "could not start"),
+        ("(cd . && mypy | grep E1)", "statuses 2 . 1"),
+        ("(echo 'npm error Missing script: lint' >&2; exit 1) | grep E1", "Missing script"),
+        ("absent || true", "not found"),
+        ("sh -c 'cd absent; true'", "cd"),
+        ("echo 'warning: No Python files found under the given path(s)' >&2", "No Python files"),
+    ],
+)
+def test_a_part_of_a_pipe_that_fails_proves_nothing(run, command, cause):
+    with pytest.raises(UnreadableFinder, match=cause):
+        listed(run(command))
+
+
+def test_without_bash_a_pipe_still_runs(run, tmp_path, monkeypatch):
+    for program in ("sh", "grep"):
+        (tmp_path / program).symlink_to(shutil.which(program))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert listed(run("lint | grep E3")).problems == []
+    assert [problem.path for problem in listed(run("lint | grep E1")).problems] == ["a.py"]
+
+
+def test_a_filter_may_keep_only_the_summary_of_pytest(run):
+    summary = "=== short test summary info ===\nFAILED a.py::test_a - no\n1 failed in 0.10s"
+    listing = listed(run(f"echo '{summary}' | grep ^FAILED"))
+    assert [problem.identity for problem in listing.problems] == [("a.py", "test_a")]

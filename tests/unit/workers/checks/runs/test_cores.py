@@ -1,0 +1,55 @@
+"""The workers of a machine share its cores among their checks."""
+
+import asyncio
+import os
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
+
+from codeconvoy.workers.checks.runs.cores import Cores
+
+
+def test_a_third_check_waits_until_one_of_two_cores_is_free(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0, 1})
+    events, is_waiting = [], asyncio.Event()
+
+    @asynccontextmanager
+    async def waiting():
+        is_waiting.set()
+        yield
+
+    async def third():
+        async with Cores(tmp_path).reserve(waiting()):
+            events.append("third runs")
+
+    async def work():
+        async with asyncio.timeout(60), Cores(tmp_path).reserve(nullcontext()):
+            async with AsyncExitStack() as second:
+                await second.enter_async_context(Cores(tmp_path).reserve(nullcontext()))
+                late = asyncio.create_task(third())
+                await is_waiting.wait()
+                events.append("second ends")
+            await late
+
+    asyncio.run(work())
+    assert events == ["second ends", "third runs"]
+
+
+def test_a_check_with_a_deadline_stops_waiting_for_a_core(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0})
+
+    async def work():
+        cores = Cores(tmp_path)
+        async with asyncio.timeout(60), cores.reserve(nullcontext()), cores.reserve(nullcontext(), 0.1):
+            return "has run"
+
+    assert asyncio.run(work()) == "has run"
+
+
+def test_a_check_runs_if_the_cache_cannot_be_written(tmp_path, caplog):
+    (tmp_path / "file").touch()
+
+    async def work():
+        async with Cores(tmp_path / "file" / "cores").reserve(nullcontext()):
+            return "has run"
+
+    assert asyncio.run(work()) == "has run"
+    assert "without a reserved core" in caplog.text

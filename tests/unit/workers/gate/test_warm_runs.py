@@ -1,0 +1,55 @@
+"""Warm runs find a culprit and show its failure early. Only a run from scratch lands, or costs a round."""
+
+from random import Random
+
+import pytest
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence, Standing
+from codeconvoy.workers.gate.search import SendBack, next_move
+from tests.simulation.gate_job import GateJob, Goal
+from tests.simulation.gate_project import Project, Trait
+
+
+def play(*goals: Goal, warm_share: float = 0.04) -> GateJob:
+    job = GateJob(Project(Random(0), seconds=50, warm_share=warm_share), {"base": Trait.SOUND}, goals).play()
+    assert job.problems == []
+    return job
+
+
+def three_goals(red: int, versions: list[Trait]) -> list[Goal]:
+    return [Goal(f"new{n}", n / 10, versions if n == red else [Trait.SOUND]) for n in range(3)]
+
+
+@pytest.mark.parametrize("red", range(3))
+def test_a_red_goal_is_found_with_caches_and_loses_no_round(red):
+    job = play(*three_goals(red, [Trait.BROKEN, Trait.SOUND]))
+    assert job.lost_rounds == []
+    assert job.verdicts <= 4
+
+
+def test_no_warm_run_is_made_if_it_saves_little():
+    job = play(*three_goals(1, [Trait.BROKEN, Trait.SOUND]), warm_share=0.6)
+    assert not any(request.is_warm for request in job.requests)
+
+
+def test_warm_runs_that_have_been_made_are_used_although_they_turned_out_to_be_slow():
+    warm_failure = CheckRun(CheckOutcome.FAILED, is_warm=True, order=2)
+    head = [CheckRun(CheckOutcome.PASSED), CheckRun(CheckOutcome.PASSED, is_warm=True, order=3)]
+    alone = [CheckRun(CheckOutcome.FAILED, order=1), warm_failure]
+    evidence = Evidence([head, alone], Standing(free={Doubt.CACHE}), prefers_warm=False)
+    assert next_move(evidence) == SendBack(warm_failure, Doubt.CACHE)
+
+
+def test_a_run_from_scratch_decides_about_a_change_that_comes_again():
+    job = play(Goal("red", 0, [Trait.BROKEN, Trait.BROKEN, Trait.SOUND]))
+    assert job.lost_rounds == ["red"]
+    assert job.state.misled_jobs == ()
+
+
+def test_a_job_stops_trusting_caches_that_have_failed_wrongly():
+    broken = [Trait.BROKEN, Trait.SOUND]
+    job = play(Goal("stale", 0, [Trait.STALE_FAILURE]), Goal("red", 1, broken), Goal("late", 999, broken))
+    assert job.state.misled_jobs == ("j",)
+    assert "stale" not in job.lost_rounds
+    assert not any(request.is_warm for request in job.requests[-4:])

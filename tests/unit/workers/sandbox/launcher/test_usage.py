@@ -1,0 +1,34 @@
+"""What the launcher measures many times a second, if no cgroup holds a command's limits."""
+
+import os
+import subprocess
+import sys
+
+from codeconvoy.workers.sandbox.launcher import process_usage as usage
+
+MEGABYTE = 1024**2
+FIRST_THREAD_ENDS = """
+import ctypes, os, sys, threading, time
+held = b"x" * (50 << 20)
+def wait():
+    while "State:\\tZ" not in open(f"/proc/{os.getpid()}/status").read():
+        time.sleep(0.01)
+    print(flush=True)
+    sys.stdin.read()
+    os._exit(0)
+for target in (*[threading.Event().wait] * 19, wait):
+    threading.Thread(target=target).start()
+ctypes.CDLL(None).pthread_exit(None)
+"""
+
+
+def test_memory_is_read_from_one_living_thread_of_a_process(monkeypatch):
+    read, paths = usage._read, []
+    monkeypatch.setattr(usage, "_read", lambda path: paths.append(path) or read(path))
+    argv = ["sh", "-c", '"$@"; exit', "sh", sys.executable, "-c", FIRST_THREAD_ENDS]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as shell:
+        assert shell.stdout.readline()
+        used = usage.measure([shell.pid], 1000 * MEGABYTE)
+    assert used.threads == 21
+    assert 50 * MEGABYTE < used.memory_bytes < 100 * MEGABYTE
+    assert [os.path.basename(path) for path in paths].count("status") == 2

@@ -1,0 +1,71 @@
+"""The problems of one tree, with the digests by which records refer to them."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from hashlib import blake2b
+from typing import NamedTuple
+
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.campaigns.listed_problems import ProblemList
+
+_DIGEST_BITS = 52
+"""Every reader of JSON keeps such a number exactly."""
+
+
+class Counted(NamedTuple):
+    """A problem with its digests."""
+
+    problem: Problem
+    identity: int
+    message: int
+    """The same for equal messages in all files."""
+    key: int
+    """Differs even between the equal problems of a file, which are numbered from its top."""
+
+    def is_claimed(self, claims: Collection[int]) -> bool:
+        return self.identity in claims or self.message in claims
+
+
+class Census:
+    """A listing that can be compared with that of another tree."""
+
+    def __init__(self, listing: ProblemList, accepted: int = 0) -> None:
+        self.accepted = accepted
+        """The number of problems that users have accepted, and that the listing therefore lacks."""
+        self.is_partial, self.may_be_chain = listing.is_partial, listing.may_be_chain
+        self.command = listing.command
+        self.own_total = listing.own_total
+        self.has_failed = listing.has_failed
+        tests = (" ".join(problem.identity) for problem in listing.problems if problem.is_test)
+        self.failed_tests = frozenset((*tests, *listing.failed_tests))
+        self.problems: list[Counted] = []
+        """The problems, sorted by path and line."""
+        self.counts = Counter[int]()
+        """The number of problems with each identity."""
+        for problem in listing.problems:
+            path, text = problem.identity
+            identity = _digest(f"{path}\0{text}")
+            key = identity + self.counts[identity]
+            self.problems.append(Counted(problem, identity, _digest(text), key))
+            self.counts[identity] += 1
+
+    def __len__(self) -> int:
+        return len(self.problems)
+
+    @property
+    def digest(self) -> int:
+        """The same for listings with the same problems."""
+        return _digest(" ".join(map(str, sorted(listed.key for listed in self.problems))))
+
+    def beyond(self, other: "Census") -> Iterator[Counted]:
+        """Yield the problems that another tree lacks. Of equal ones in a file, these are the last."""
+        return (
+            listed
+            for listed in self.problems
+            if listed.key - listed.identity >= other.counts.get(listed.identity, 0)
+        )
+
+
+def _digest(text: str) -> int:
+    digest = blake2b(text.encode(errors="replace"), digest_size=8).digest()
+    return int.from_bytes(digest) >> (64 - _DIGEST_BITS)

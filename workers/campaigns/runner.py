@@ -1,0 +1,231 @@
+"""Runs a campaign's finder in the sandbox, and remembers the problems of the latest trees.
+
+It lists nothing for them, but its copy is thrown away, so their problems are still on the branch.
+"""
+
+import asyncio
+import os
+import posixpath
+import stat
+from collections.abc import Hashable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from itertools import groupby
+from typing import Protocol
+
+import msgspec
+from cachetools import LRUCache
+from typing_extensions import override
+
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.campaign_records import ACCEPTED_FILE, MAX_PROBLEMS, Finder
+from codeconvoy.schemas.errors import Unavailable, UnreadableFinder
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.job.campaign.accepted import split_accepted
+from codeconvoy.workers.campaigns.census import Census
+from codeconvoy.workers.campaigns.listed_problems import FinderRun, named_reports, read_listing
+from codeconvoy.workers.campaigns.shell import (
+    FOLDER,
+    STATUSES,
+    STDERR,
+    STDOUT,
+    ignores_missing_program,
+    read_statuses,
+    shell_script,
+)
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
+from codeconvoy.workers.checks.runs.outcome import Prerequisite
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.merge.lock_files import is_lock_file
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+MAX_OUTPUT_BYTES = 256 * 1024**2
+"""The size of a finder's output and reports together."""
+MAX_LOGGED_CHARS = 64 * 1024
+REMEMBERED_PROBLEMS = 3 * MAX_PROBLEMS
+"""The most problems that are remembered, over all trees."""
+PROBLEMS_PER_TREE = 20_000
+"""Each remembered tree counts as at least so many problems."""
+_MAX_MANIFEST_BYTES = 1024**2
+_NARROW = "Narrow the finder to some folders or rules, and run one campaign after the other"
+
+_BUILD_STATE = ("go.mod", ".tsbuildinfo", ".eslintcache")
+"""Like lock files, these are written by tools that correct nothing."""
+
+
+class Finders(Protocol):
+    """Lists the problems of trees."""
+
+    async def count(
+        self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, *, is_fresh: bool = False
+    ) -> Census:
+        """Return the problems of a tree.
+
+        With `is_fresh` the finder runs from scratch. Otherwise an earlier run on the same files may answer.
+
+        Raises:
+            UnreadableFinder: the problems are unknown.
+            Unavailable: this worker can't run any command now.
+        """
+        ...
+
+
+class SandboxFinders(Finders):
+    """Runs each finder on a fresh copy of its tree. The gate's run on a batch also serves the next head."""
+
+    def __init__(self, preparations: Preparations) -> None:
+        self._preparations = preparations
+        self._known = LRUCache[Hashable, Census](
+            REMEMBERED_PROBLEMS, getsizeof=lambda census: max(len(census), PROBLEMS_PER_TREE)
+        )
+
+    @override
+    async def count(
+        self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, *, is_fresh: bool = False
+    ) -> Census:
+        key = msgspec.json.encode(finder), tree.files.base, frozenset(tree.files.changes.items())
+        if not is_fresh and (census := self._known.get(key)) is not None:
+            log.note(f"[not run again: the finder has listed {len(census):,} problems in the same files]")
+            return census
+        run = await self._run(finder, tree, seconds, log, is_fresh)
+        log.note(last_lines(f"{run.stdout}{run.stderr}", MAX_LOGGED_CHARS).rstrip("\n"))
+        census = await asyncio.to_thread(_census_of, run, tree)
+        self._known[key] = census
+        return census
+
+    async def _run(
+        self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, is_fresh: bool
+    ) -> FinderRun:
+        setup = CheckSetup(
+            prepare=finder.prepare,
+            prepare_inputs=finder.prepare_inputs,
+            directory=finder.directory,
+            services=finder.services,
+        )
+        reports = named_reports(finder.command, finder.directory, tree.files)
+        written = _WrittenFiles(tree, reports)
+        wait = seconds / WAIT_SHARE
+        commands = SnapshotCommands(
+            self._preparations, setup, log, written.collect, is_fresh=is_fresh, max_core_wait=wait
+        )
+        ended = await commands.run(shell_script(finder.command), tree, seconds)
+        if ended.failed_prerequisite is Prerequisite.SANDBOX:
+            raise Unavailable("Sandbox", f"the finder can't run: {ended.output}", ended.remedy)
+        if ended.failed_prerequisite is Prerequisite.SERVICE:
+            raise UnreadableFinder(ended.output, ended.remedy)
+        if ended.failed_prerequisite is not None:
+            raise UnreadableFinder(ended.cause)
+        if ended.timed_out:
+            raise UnreadableFinder(f"it was stopped after {seconds:.0f} s", "Raise task_deadline_seconds")
+        if written.room < 0:
+            raise UnreadableFinder(f"its output exceeds {MAX_OUTPUT_BYTES >> 20} MiB", _NARROW)
+        if not written.texts[FOLDER]:  # the shell has not reached the command, or its files were removed
+            raise UnreadableFinder(f"its output is lost ({ended.output!r})")
+        status = 0 if ended.is_overruled else ended.exit_code
+        return FinderRun(
+            command=finder.command,
+            status=status,
+            stdout=written.texts[STDOUT],
+            stderr=written.texts[STDERR],
+            directory=finder.directory,
+            root=written.texts[FOLDER].rstrip("\n").removesuffix(finder.directory).rstrip("/"),
+            reports=written.reports,
+            rewritten=written.rewritten,
+            pipes=read_statuses(written.texts[STATUSES]),
+            lacks_program=ignores_missing_program(written.texts[STATUSES]),
+            packages=written.packages,
+        )
+
+
+@dataclass(slots=True)
+class _WrittenFiles:
+    """Takes a finder's output and reports out of its sandbox."""
+
+    tree: SnapshotTree
+    report_paths: list[str]
+    texts: dict[str, str] = field(
+        default_factory=lambda: dict.fromkeys((FOLDER, STDOUT, STDERR, STATUSES), "")
+    )
+    reports: dict[str, bytes] = field(default_factory=dict)
+    rewritten: list[str] = field(default_factory=list)
+    packages: dict[str, str] = field(default_factory=dict)
+    room: int = MAX_OUTPUT_BYTES
+
+    async def collect(self, sandbox: Sandbox) -> None:
+        await sandbox.in_thread(self._read_all, sandbox)
+
+    def _read_all(self, sandbox: Sandbox) -> None:
+        with Directory(sandbox.home) as home, Directory(sandbox.checkout) as checkout:
+            # A message that names the path of the checkout must be the same problem in every run.
+            self.texts = {
+                name: sandbox.with_usual_paths(self._read(home, name)).decode(errors="replace")
+                for name in self.texts
+            }
+            self.reports = {
+                path: sandbox.with_usual_paths(content)
+                for path in self.report_paths
+                if (content := self._read(checkout, path))
+            }
+            self.packages = {
+                posixpath.dirname(path): _package_name(checkout.read(path, _MAX_MANIFEST_BYTES) or b"")
+                for path in self.tree.files
+                if path.endswith("/package.json")
+            }
+            if self.texts[FOLDER]:
+                with home.folder("") as folder:
+                    start = os.stat(FOLDER, dir_fd=folder, follow_symlinks=False).st_mtime_ns
+                self.rewritten = list(rewritten_files(checkout, self.tree, start))
+
+    def _read(self, directory: Directory, path: str) -> bytes:
+        content = directory.read(path, max(self.room, 0) + 1) or b""
+        self.room -= len(content)
+        return content
+
+
+class _Manifest(msgspec.Struct):
+    name: str = ""
+
+
+def _package_name(manifest: bytes) -> str:
+    try:
+        return decoding.from_json(manifest, type=_Manifest).name
+    except (msgspec.DecodeError, UnicodeDecodeError):  # a template or a fixture, which no tool runs in
+        return ""
+
+
+def _census_of(run: FinderRun, tree: SnapshotTree) -> Census:
+    listing = read_listing(run, tree.files)
+    if (count := len(listing.problems)) > MAX_PROBLEMS:
+        reason = f"it lists {count:,} problems, more than {MAX_PROBLEMS:,}"
+        raise UnreadableFinder(reason, _NARROW)
+    entry = tree.files.get(ACCEPTED_FILE)
+    content = tree.contents.read(entry.blob).decode("utf-8-sig", errors="replace") if entry else ""
+    problems, accepted = split_accepted(listing.problems, content)
+    return Census(replace(listing, problems=problems), accepted)
+
+
+def rewritten_files(checkout: Directory, tree: SnapshotTree, since_ns: int) -> Iterator[str]:
+    """Yield the text files of a tree that were given another content in its checkout since a time."""
+    for path in _touched(checkout, tree, since_ns):
+        if not is_lock_file(path) and not path.endswith(_BUILD_STATE):
+            old = tree.contents.read(tree.files[path].blob).replace(b"\r\n", b"\n")
+            new = checkout.read(path, 2 * len(old) + 2) or b""
+            if b"\0" not in old and new.replace(b"\r\n", b"\n") != old:
+                yield path
+
+
+def _touched(checkout: Directory, tree: SnapshotTree, since_ns: int) -> Iterator[str]:
+    for parent, places in groupby(
+        sorted(path.rpartition("/") for path in tree.files), lambda place: place[0]
+    ):
+        with suppress(OSError), checkout.folder(parent) as folder:
+            for place in places:
+                with suppress(FileNotFoundError):
+                    status = os.stat(place[2], dir_fd=folder, follow_symlinks=False)
+                    if stat.S_ISREG(status.st_mode) and status.st_mtime_ns >= since_ns:
+                        yield "".join(place)

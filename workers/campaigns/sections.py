@@ -1,0 +1,54 @@
+"""Separates the output of a monorepo's packages, whose tools print paths from their own folders."""
+
+import re
+from collections.abc import Iterator
+from textwrap import dedent
+from typing import NamedTuple
+
+from codeconvoy.schemas.excerpts import without_colours
+from codeconvoy.workers.campaigns.printed_paths import PrintedPaths
+
+MAX_LINE_CHARS = 2_000
+"""The start of a line that is read. A match in a minified file is as long as the file."""
+
+_LINE_END = re.compile(r"\r*\n|[\r\0]")
+_PNPM_PREFIX = re.compile(r"(\S+) \S+[:$](?: |$)")
+_TURBO_PREFIX = re.compile(r"([^\s:]+):\S+:(?: |$)")
+_NPM_HEADING = re.compile(r"> (?:(\S+)@\S* \S+(?: /.*)?|\S+)")
+"""A package without a version is not named."""
+_MAKE_HEADING = re.compile(r"\w*make(?:\[\d+\])?: (Entering|Leaving) directory [`'‘](.*)['’]")
+
+
+class Section(NamedTuple):
+    """The lines of one package, without colours and prefixes."""
+
+    folder: str
+    """Empty if the output does not name it."""
+    lines: list[str]
+
+
+def split_output(output: str, paths: PrintedPaths) -> list[Section]:
+    lines_by_folder: dict[str, list[str]] = {}
+    for folder, line in _with_folders(_LINE_END.split(dedent(without_colours(output))), paths):
+        lines_by_folder.setdefault(folder, []).append(line[:MAX_LINE_CHARS].rstrip())
+    return [Section(*section) for section in lines_by_folder.items()]
+
+
+def joined(sections: list[Section]) -> str:
+    return "\n".join(line for section in sections for line in section.lines)
+
+
+def _with_folders(lines: list[str], paths: PrintedPaths) -> Iterator[tuple[str, str]]:
+    entered = [""]
+    for previous, line in zip(["", *lines], lines, strict=False):
+        if ((prefix := _PNPM_PREFIX.match(line)) and (folder := paths.package_at(prefix[1]))) or (
+            (prefix := _TURBO_PREFIX.match(line)) and (folder := paths.package_named(prefix[1]))
+        ):
+            yield folder, line[prefix.end() :]
+            continue
+        if not previous and (heading := _NPM_HEADING.fullmatch(line)):
+            entered[-1] = paths.package_named(heading[1] or "")
+        elif heading := _MAKE_HEADING.fullmatch(line):
+            is_entering = heading[1] == "Entering"
+            entered = [*entered, paths.from_top(heading[2])] if is_entering else entered[:-1] or [""]
+        yield entered[-1], line

@@ -1,0 +1,140 @@
+"""A directory that holds a snapshot, in which a program works.
+
+The program may change anything there, also `.git`: nothing here relies on it.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from pathlib import Path
+
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
+from codeconvoy.workers.checkouts.collecting import Collected, collect
+from codeconvoy.workers.checkouts.ignored_work import IgnoredFile, find_ignored
+from codeconvoy.workers.checkouts.moving import Moved, Mover, Newer
+from codeconvoy.workers.checkouts.overlay import Overlay
+from codeconvoy.workers.checkouts.sandboxed_git import GitRunner
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.checkouts.working_tree import CheckoutFiles, updating
+from codeconvoy.workers.sandbox.access_times import TICK_SECONDS
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange, with_edits
+
+
+class Checkout:
+    """A checkout, as `Checkouts.open` makes it. The caller removes its directory."""
+
+    def __init__(
+        self,
+        path: Path,
+        tree: SnapshotTree,
+        newer: Newer,
+        overlay: Overlay | None = None,
+        git: GitRunner | None = None,
+    ) -> None:
+        """Write the files of a snapshot, and a git repository, to an empty directory.
+
+        Args:
+            path: the directory. Beside it another one is made for files that are about to be replaced.
+            tree: the snapshot.
+            newer: reads newer snapshots.
+            overlay: the mount at the directory. Only the difference from its layer is written.
+            git: reads the program's commits. Without it, a checkout that has any counts as unreadable.
+        """
+        self.path = path
+        self._work = CheckoutFiles(path, tree, overlay, git)
+        self.commits = self._work.commits
+        self._mover = Mover(self._work, newer)
+        self.to_confirm: Mapping[str, tuple[str, ...]] = {}
+        """`Moved.to_confirm` of the last move."""
+        self.refusals: Mapping[str, str] = {}
+        """`Moved.refusals` of the last move."""
+
+    @property
+    def snapshot(self) -> int:
+        return self.tree.number
+
+    @property
+    def tree(self) -> SnapshotTree:
+        return self._work.tree
+
+    @property
+    def secrets(self) -> SharedSecrets:
+        """The secrets that must not be among the edits. Replace them if the sandbox has shared files."""
+        return self._work.secrets
+
+    @secrets.setter
+    def secrets(self, secrets: SharedSecrets) -> None:
+        self._work.secrets = secrets
+
+    def content_of(self, path: str) -> bytes | None:
+        entry = self.tree.files.get(path)
+        return None if entry is None else self.tree.contents.read(entry.blob)
+
+    async def collect(self, limit: int = MAX_PROPOSAL_BYTES) -> Collected:
+        """Collect the program's edits and reads so far, with up to `limit` bytes of contents.
+
+        Call it now and then while the program works: a later search hides that a file was opened by itself.
+
+        Raises:
+            AgentError: the program has made too many files.
+        """
+        return await collect(self._work, limit)
+
+    def find_ignored(self, collected: Collected) -> list[IgnoredFile]:
+        """Return the program's files that git ignores, without caches and build output. Reads files."""
+        return find_ignored(self._work, collected)
+
+    async def move_to(self, number: int, *, with_markers: bool = False, all_rules: bool = False) -> Moved:
+        """Bring the checkout to a newer snapshot, with the program's edits on top.
+
+        Files that the program has not edited are replaced, the others are merged. That happens by whole
+        changes: if there is a conflict, the checkout goes as far as there is none. Nothing is done if the
+        program changes the same files at the same time; then try again later.
+
+        Args:
+            number: the last change that the snapshot holds.
+            with_markers: go the whole way, and write git's conflict markers. For a program that doesn't run.
+            all_rules: also merge by the rules that need a check, and name such files in `to_confirm`.
+
+        Raises:
+            AgentError: the program has made too many files, or has filled its disk.
+            Unavailable: the snapshot can't be read.
+        """
+        moved = await self._mover.move_to(number, with_markers=with_markers, all_rules=all_rules)
+        self.to_confirm, self.refusals = moved.to_confirm, moved.refusals
+        return moved
+
+    async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:
+        """Let `write` add files that are no edits, unless the program changes them or adds them to git."""
+        before = await asyncio.to_thread(self._work.list)
+        await write()
+        after = await asyncio.to_thread(self._work.list)
+        self._work.known.note_generated(after.files, before.files)
+        self._work.known.note_prepared(after.ignored)
+        await asyncio.sleep(TICK_SECONDS)  # every later change has a later time
+
+    def write_edits(self, edits: Collection[FileChange]) -> None:
+        """Write and delete files while no program runs. They count even if git would ignore them.
+
+        Raises:
+            AgentError: the program has filled its disk.
+        """
+        tree = with_edits(self.tree, edits)
+        files = {edit.path: edit.after for edit in edits if edit.after is not None}
+        files |= tree.conversions.on_disk(files, tree.contents)
+        with updating(), Directory(self.path) as directory:
+            # All at first, and a directory's files before itself: either may become the other.
+            for edit in sorted(edits, key=lambda edit: edit.path, reverse=True):
+                directory.remove(edit.path)
+            for path, entry in files.items():
+                directory.write(path, tree.contents.read(entry.blob), mode=entry.mode)
+        self._work.index.keep(files)
+
+    def recall_reads(self, reads: Mapping[str, int]) -> None:
+        """Count files as read that the program knows from another checkout, until it reads them again.
+
+        Args:
+            reads: the snapshot in which it has read each file.
+        """
+        self._work.known.recall_reads(reads, self.tree)

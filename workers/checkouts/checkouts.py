@@ -1,0 +1,176 @@
+"""Makes checkouts of workspaces. One object serves all agents of a process."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed, StoredResult
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.overlay import Overlay
+from codeconvoy.workers.checkouts.sandboxed_git import GitRunner
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.merge.markers import has_conflict, original_of
+from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
+from codeconvoy.workers.snapshots.draft_rebase import (
+    Rebased,
+    cherry_pick,
+    rebase_draft,
+    with_known_files,
+)
+from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange, with_edits
+
+_AT_ONCE = 2
+"""Checkouts that are written at the same time. With more, the first of many agents would start last, too."""
+
+
+class Checkouts:
+    """Opens checkouts. None of them sees what is written to another."""
+
+    def __init__(self, files: FileReader) -> None:
+        self._files = files
+        self.snapshots = Snapshots(files)
+        self._writing = asyncio.Semaphore(_AT_ONCE)
+
+    @property
+    def files(self) -> FileReader:
+        return self._files
+
+    async def open(
+        self,
+        workspace: str,
+        path: Path,
+        number: int | None = None,
+        overlay: Overlay | None = None,
+        git: GitRunner | None = None,
+    ) -> Checkout:
+        """Write a snapshot of a workspace to an empty directory.
+
+        Args:
+            workspace: its name.
+            path: the directory.
+            number: the last change that the snapshot holds, which the projection has reached; None: the
+                newest one.
+            overlay: what `mount_snapshot` has mounted at the directory.
+            git: reads the commits that a program makes there.
+
+        Raises:
+            AgentError: the workspace is not open.
+            BadInput: its tree is too large, or its repository can't be read.
+            Unavailable: the projection is too far behind, or a content can't be read.
+        """
+        if number is None:
+            number = (await self._files.workspaces.snapshot(workspace, ())).number
+        return await self._write(workspace, path, await self.snapshots.read(workspace, number), overlay, git)
+
+    async def reopen(
+        self,
+        path: Path,
+        left: StoredResult,
+        number: int,
+        overlay: Overlay | None = None,
+        git: GitRunner | None = None,
+        all_rules: bool = False,
+    ) -> tuple[Checkout, Mapping[str, str]]:
+        """Write a snapshot to an empty directory for a program that goes on from what it has left.
+
+        Its edits are on top, unless they have landed.
+
+        Args:
+            path: the directory.
+            left: the draft of the last time that the program has worked on its task.
+            number: the last change that the snapshot holds, unless the program has seen a later one.
+            overlay: as for `open`.
+            git: as for `open`.
+            all_rules: as for `Checkout.move_to`.
+
+        Returns:
+            The checkout, and its files with conflicts, with the reason.
+
+        Raises:
+            AgentError, BadInput, Unavailable: as for `open`.
+        """
+        record = left.proposal
+        workspace, draft = record.workspace, record.payload
+        if not isinstance(draft, Proposed):
+            return await self.open(workspace, path, number, overlay, git), {}
+        number = max(number, draft.snapshot)
+        if has_landed(record, await self._files.workspaces.changes(workspace, draft.snapshot, number)):
+            return await self.open(workspace, path, number, overlay, git), {}
+        checkout = await self.open(workspace, path, draft.snapshot, overlay, git)
+        edits = [file_change(edit, checkout.tree) for edit in draft.edits]
+        await asyncio.to_thread(checkout.write_edits, edits)
+        moved = await checkout.move_to(number, with_markers=True, all_rules=all_rules)
+        held = {edit.path: "it holds conflict markers" for edit in edits if has_conflict(edit.content or b"")}
+        aside = (original_of(edit.path) for edit in edits if edit.before is None)
+        held |= dict.fromkeys(filter(None, aside), "your version was set aside")
+        return checkout, {**held, **moved.conflicts}
+
+    async def rebase(self, left: StoredResult, workspace: str, number: int) -> Rebased:
+        """Rebase the draft of another workspace onto a snapshot of this one.
+
+        Raises:
+            BadInput: the draft belongs to another repository.
+            AgentError, Unavailable: as for `open`.
+        """
+        record, draft = left.proposal, left.proposal.payload
+        views = [await self._files.workspaces.view(name) for name in (record.workspace, workspace)]
+        if not isinstance(draft, Proposed) or len({view and view.base.repository for view in views}) > 1:
+            raise BadInput(
+                "retry", f"task {record.task_id} has no draft of this repository", "Use `convoy retry`"
+            )
+        old = await self.snapshots.read(record.workspace, draft.snapshot)
+        new = await self.snapshots.read(workspace, number)
+        edits = [file_change(edit, old) for edit in draft.edits]
+        changes = await self._files.workspaces.changes(record.workspace, draft.start)
+        if has_landed(record, changes):
+            old = with_edits(old, edits)
+            edits = []
+        rebased = await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
+        if workspace == record.workspace:
+            return rebased
+        held = await self.snapshots.read(record.workspace, draft.start)
+        for change in changes:
+            if change.task_id in (record.task_id, *draft.authors):
+                before = await self.snapshots.read(record.workspace, change.number - 1)
+                after = await self.snapshots.read(record.workspace, change.number)
+                held = await asyncio.to_thread(cherry_pick, held, before, after)
+        moved = await asyncio.to_thread(with_known_files, rebased.draft, held, new)
+        return rebased._replace(draft=moved)
+
+    async def _write(
+        self, workspace: str, path: Path, tree: SnapshotTree, overlay: Overlay | None, git: GitRunner | None
+    ) -> Checkout:
+        newer = _Newer(self._files.workspaces, self.snapshots, workspace)
+        async with self._writing:
+            return await asyncio.to_thread(Checkout, path, tree, newer, overlay, git)
+
+
+@dataclass(frozen=True, slots=True)
+class _Newer:
+    """Reads newer snapshots of a workspace, for its checkouts."""
+
+    workspaces: Workspaces
+    snapshots: Snapshots
+    workspace: str
+
+    async def read(self, number: int) -> SnapshotTree:
+        return await self.snapshots.read(self.workspace, number)
+
+    async def changed_paths(self, since: int, number: int) -> set[str]:
+        changes = await self.workspaces.changes(self.workspace, since, number)
+        return {path for change in changes for path, _, _ in change.files}
+
+
+def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
+    content = edit.content
+    if content is None and edit.result is not None:  # only the mode has changed
+        content = tree.contents.read(edit.result.blob)
+    return FileChange(edit.path, edit.base, edit.result, content)
+
+
+def has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
+    # A conflict is resolved in the same round, or by a person in a later one.
+    return any(change.task_id == draft.task_id and change.round >= draft.round for change in changes)

@@ -1,0 +1,135 @@
+"""Finds the files that a program has written and git ignores, without caches and build output.
+
+Names and contents only suggest who has written a file. So the result decides which files are named to the
+agent and the user, and never which ones are proposed.
+"""
+
+import contextlib
+import os
+import re
+import stat
+from collections.abc import Collection, Iterator, Mapping
+from itertools import combinations
+from typing import NamedTuple
+
+from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.checkouts.working_tree import CheckoutFiles
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.snapshots.ignored import IgnoreRules
+from codeconvoy.workers.snapshots.path_rules import parents_of
+
+MAX_FOLDER_ENTRIES = 500
+"""An ignored folder with more entries was filled by a tool."""
+_HEADER_BYTES = 400
+_TOOL_FOLDER = re.compile(
+    r"\.(?!(?:github|gitlab|vscode|devcontainer|config|cargo)$).*|_build|_site|htmlcov|.*[-_]cache_*"
+)
+_TOOL_MARKS = frozenset((".git", "CACHEDIR.TAG", "CMakeCache.txt", "pyvenv.cfg"))
+_BUILD_FOLDER = re.compile(r"(?:build|dist)(?:[-_].*)?|target|out|obj|site|coverage|vendor|deps|cache|te?mp")
+"""These are also names of source packages, so they count only in the root folder of a project."""
+_PROJECT_FILES = gather(lambda ecosystem: ecosystem.manifests)
+_PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore")
+_OUTPUT_NAME = re.compile(
+    r".*\.(?:py[cod]|[oad]|so|class|log|out|tmp|pid|sw[op]|bak|orig|map|min\.\w+|tsbuildinfo|db|sqlite3?|lock)"
+    r"|.*-lock\.\w+|\.\w*cache|\.coverage.*|(?:coverage|junit|lcov)\.(?:xml|json|html|info)"
+)
+_OUTPUT_HEADER = re.compile(rb"\A\x7fELF|(?i:@generated|generated (?:by|from|file)|auto-?generated)")
+_COMPILED = re.compile(r"(.*?)\.(?:[cm]?js|d\.[cm]?ts|css)")
+_COMPILED_FROM = ("ts", "tsx", "mts", "js", "jsx", "scss", "less", "css")
+_SOURCE_NAME = re.compile(
+    r".*\.(?:pyi?|[cm]?[jt]sx?|vue|svelte|go|rs|java|kt|scala|[ch](?:c|h|pp|xx)?|cs|swift|rb|php|exs?|lua"
+    r"|dart|sh|sql|proto|tf|html|s?css|md|rst|json|ya?ml|toml|ini|cfg|cmake|example|sample)"
+    r"|Makefile|Dockerfile"
+)
+
+
+class IgnoredFile(NamedTuple):
+    """A file that a program has written, and that is not among its edits because git ignores it."""
+
+    path: str
+    is_work: bool
+    """Whether the file seems to belong to the change: it is a source file, or an edit refers to it."""
+
+
+def find_ignored(work: CheckoutFiles, collected: Collected) -> list[IgnoredFile]:
+    """Return the ignored files of the program, sorted by path. The user's shared files are not among them."""
+    with Directory(work.path) as directory, contextlib.closing(IgnoreRules(work.tree.files)) as generated:
+        search = _Search(work, collected, directory, generated)
+        return sorted(file for path in collected.ignored for file in search.find_at(path))
+
+
+class _Search:
+    """The state of a search through the ignored paths of a checkout."""
+
+    def __init__(
+        self, work: CheckoutFiles, collected: Collected, directory: Directory, generated: IgnoreRules
+    ) -> None:
+        self._work, self._directory, self._generated = work, directory, generated
+        self._edits = {edit.path: edit for edit in collected.edits if not edit.path.endswith(".gitignore")}
+
+    def find_at(self, root: str) -> Iterator[IgnoredFile]:
+        work = self._work
+        if any(map(self._is_output_folder, parents_of(root))):
+            return
+        for path, status in self._list(root).items():
+            is_known = path in work.tree.files or path in work.secrets.paths or work.tree.why_refused(path)
+            if is_known or work.known.is_prepared(path, status) or self._generated.is_ignored(path):
+                continue
+            name = path.rpartition("/")[2]
+            if _OUTPUT_NAME.fullmatch(name):
+                if self._is_mentioned(name):  # a fixture, or the output of new code
+                    yield IgnoredFile(path, is_work=False)
+            elif not self._is_built(path):
+                yield IgnoredFile(path, bool(_SOURCE_NAME.fullmatch(name)) or self._is_mentioned(name))
+
+    def _list(self, root: str) -> Mapping[str, os.stat_result]:
+        files, waiting, room = dict[str, os.stat_result](), [root], MAX_FOLDER_ENTRIES
+        while waiting:
+            parent, _, name = (path := waiting.pop()).rpartition("/")
+            with contextlib.suppress(OSError):  # a running program has just removed it
+                with self._directory.folder(parent) as folder:
+                    status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+                if stat.S_ISREG(status.st_mode):
+                    files[path] = status
+                elif stat.S_ISDIR(status.st_mode) and not self._is_output_folder(path):
+                    names = self._names_in(path)
+                    if (room := room - len(names)) < 0:
+                        return {}
+                    waiting += (f"{path}/{name}" for name in names)
+        return files
+
+    def _names_in(self, path: str) -> Collection[str]:
+        with self._directory.folder(path) as folder:
+            names = os.listdir(folder)
+        return names if _TOOL_MARKS.isdisjoint(names) else ()
+
+    def _is_output_folder(self, path: str) -> bool:
+        tracked = self._work.tree.files
+        if tracked.has_folder(path) and not any(f"{path}/{name}" in tracked for name in _PLACEHOLDERS):
+            return False
+        parent, _, name = path.rpartition("/")
+        if _BUILD_FOLDER.fullmatch(name):
+            return not parent or any(self._is_in_project(f"{parent}/{file}") for file in _PROJECT_FILES)
+        return bool(_TOOL_FOLDER.fullmatch(name)) or self._generated.is_ignored(path, is_folder=True)
+
+    def _is_built(self, path: str) -> bool:
+        """Return whether a file has a generator's header, or a source beside it or in a parallel `src`."""
+        if compiled := _COMPILED.fullmatch(path):
+            parts = compiled[1].split("/")
+            spans = combinations(range(len(parts)), 2)
+            stems = (compiled[1], *("/".join((*parts[:start], "src", *parts[end:])) for start, end in spans))
+            if any(self._is_in_project(f"{stem}.{suffix}") for stem in stems for suffix in _COMPILED_FROM):
+                return True
+        return bool(_OUTPUT_HEADER.search(self._directory.read(path, _HEADER_BYTES) or b""))
+
+    def _is_in_project(self, path: str) -> bool:
+        return path in self._work.tree.files or path in self._edits
+
+    def _is_mentioned(self, name: str) -> bool:
+        """Return whether an edit adds this name to a file. A name without a suffix may be any word."""
+        word, contents = os.fsencode(name), self._work.tree.contents
+        return "." in name[1:] and any(
+            word in (edit.content or b"") and not (edit.before and word in contents.read(edit.before.blob))
+            for edit in self._edits.values()
+        )

@@ -1,0 +1,197 @@
+"""Moves a checkout to a newer snapshot, and keeps the program's edits on top."""
+
+import asyncio
+import os
+import shutil
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from codeconvoy.workers.checkouts.collecting import Differences, find_edits
+from codeconvoy.workers.checkouts.listing import Listing
+from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
+from codeconvoy.workers.checkouts.replacement import replace_files
+from codeconvoy.workers.checkouts.sandboxed_git import UnreadableCheckout
+from codeconvoy.workers.checkouts.working_tree import CheckoutFiles, updating
+from codeconvoy.workers.sandbox.directory import Directory, set_owner
+from codeconvoy.workers.snapshots.git_directory import (
+    current_branch,
+    make_submodule,
+    move_repository,
+)
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange, Move, plan_move, with_edits
+
+_ATTEMPTS = 3
+"""Attempts to move while the program changes the same files."""
+
+
+@dataclass(frozen=True, slots=True)
+class Moved:
+    """The outcome of moving a checkout to a newer snapshot."""
+
+    snapshot: int
+    """The last change that the checkout holds now."""
+    updated: tuple[str, ...] = ()
+    """Files that are as others have left them: the program had not edited them."""
+    merged: tuple[str, ...] = ()
+    """Files that hold edits of both sides."""
+    conflicts: Mapping[str, str] = field(default_factory=dict)
+    """Files that both sides have changed and git can't merge, with the reason. They hold conflict markers. If
+    these were not wanted, they are as the program has left them, and the checkout went no further."""
+    to_confirm: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The functions and classes that a rule has merged and the program has to read, by path."""
+    refusals: Mapping[str, str] = field(default_factory=dict)
+    """See `Move.refusals`."""
+
+
+class Newer(Protocol):
+    """Reads newer snapshots of a checkout's workspace."""
+
+    async def read(self, number: int) -> SnapshotTree: ...
+
+    async def changed_paths(self, since: int, number: int) -> set[str]:
+        """Return the paths that any change after `since` has changed, also if a later one undid that."""
+        ...
+
+
+class Mover:
+    """Moves one checkout."""
+
+    def __init__(self, work: CheckoutFiles, newer: Newer) -> None:
+        self._work, self._newer = work, newer
+
+    async def move_to(self, number: int, *, with_markers: bool, all_rules: bool) -> Moved:
+        """Move as far as `Checkout.move_to` describes, and try again if the program was in the way."""
+        work = self._work
+        try:
+            # The old files would be taken for edits, and the way back would drop the changes of others.
+            if not with_markers and await work.commits.detached_at():
+                return Moved(work.tree.number)
+        except UnreadableCheckout:  # collecting the edits reports it
+            return Moved(work.tree.number)
+        for _ in range(_ATTEMPTS):
+            moved = await self._try_to_move(number, with_markers=with_markers, all_rules=all_rules)
+            if moved is not None:
+                return moved
+        return Moved(work.tree.number)
+
+    async def _try_to_move(self, number: int, *, with_markers: bool, all_rules: bool) -> Moved | None:
+        work = self._work
+        changed = await self._newer.changed_paths(work.tree.number, number)
+        newest = await self._newer.read(number)
+        listing = await asyncio.to_thread(work.list, {*changed, *newest.files.since(work.tree.files)})
+        differences = await asyncio.to_thread(find_edits, work, listing)
+        edits = {edit.path: edit for edit in differences.changes}
+        best, conflicts = Move(work.tree), dict[str, str]()
+        low, high, target = work.tree.number + 1, number, number
+        while low <= high:
+            tree = newest if target == number else await self._newer.read(target)
+            move = await asyncio.to_thread(plan_move, work.tree, tree, edits, all_rules)
+            # Edits that can't be proposed are still the program's work.
+            for path in differences.left_out.keys() & move.files.keys():
+                move.conflicts[path] = differences.left_out[path]
+            # The rules of a submodule that comes or goes cover none of the program's files.
+            apart = tuple(f"{path}/" for path in tree.submodules.keys() ^ work.tree.submodules.keys())
+            for path in () if with_markers else move.files:
+                if path.rpartition("/")[2] == ".gitignore" and not path.startswith(apart):
+                    move.conflicts[path] = "its new rules may hide files that the program creates"
+            if with_markers or not move.conflicts:
+                best, low = move, target + 1
+            else:
+                conflicts, high = move.conflicts, target - 1
+            target = (low + high + 1) // 2
+        is_moved = best.tree is not work.tree
+        if is_moved and not await asyncio.to_thread(
+            self._apply, best, listing, differences, clear=with_markers
+        ):
+            return None
+        merged = {path for path in best.merged if path not in best.conflicts}
+        updated = best.files.keys() - merged - best.conflicts.keys()
+        all_conflicts = best.conflicts or conflicts
+        return Moved(
+            best.tree.number,
+            tuple(sorted(updated)),
+            tuple(sorted(merged)),
+            all_conflicts,
+            best.to_confirm,
+            best.refusals,
+        )
+
+    def _apply(self, move: Move, listing: Listing, differences: Differences, *, clear: bool) -> bool:
+        """Write a newer snapshot. False if the program has just changed one of the files, or something else
+        is in the way that `clear` would remove."""
+        work = self._work
+        staging = work.path.with_name(f"{work.path.name}.new")
+        staging.mkdir(mode=0o700)
+        set_owner(staging, work.path.stat())
+        now = time.time_ns()
+        try:
+            present = {path: entry for path, entry in move.files.items() if entry is not None}
+            files = move.files | move.tree.conversions.on_disk(present, move.tree.contents)
+            with updating(), Directory(work.path) as directory, Directory(staging) as new:
+                written = replace_files(
+                    directory, new, files, listing.files, move.tree.contents, now, clear=clear
+                )
+                if written is not None:
+                    self._adopt(move, written, listing, directory, differences)
+        finally:
+            shutil.rmtree(staging)
+        return written is not None
+
+    def _adopt(
+        self,
+        move: Move,
+        written: Mapping[str, os.stat_result],
+        listing: Listing,
+        directory: Directory,
+        differences: Differences,
+    ) -> None:
+        """Make the newer snapshot the base of the checkout, and of its `.git`."""
+        work = self._work
+        # The files are replaced already, so a failure below must not leave the older snapshot as their base.
+        older, tree, before = work.tree, move.tree, work.commits.snapshot
+        work.tree = tree
+        work.known.forget(move.files)
+        known = {
+            path: status for path, status in listing.files.items() if work.known.is_untouched(path, status)
+        }
+        known |= {
+            path: status for path, status in written.items() if move.files[path] == tree.files.get(path)
+        }
+        work.known.reads.watch({path: status for path, status in written.items() if path in tree.files})
+        for path, submodule in tree.submodules.items():
+            if submodule is not older.submodules.get(path):
+                make_submodule(directory, path, submodule, known)
+        for path in older.submodules.keys() - tree.submodules.keys():
+            directory.remove(f"{path}/.git")
+        taken = [head for head in tree.history.heads if head not in older.history.heads]
+        snapshot = tree.commit(before, *taken)
+        work.commits.snapshot = snapshot
+        branch, tip = current_branch(directory)
+        committed, commit = tree, snapshot
+        if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back
+            committed = with_edits(tree, self._committed(move, differences))
+            commit = committed.commit(snapshot, subject=MOVED_COMMITS)
+        indexed = committed.committed.changed(dict.fromkeys(work.index.removed))
+        rewritten = {
+            path: known.get(path) if indexed.get(path) == tree.files.get(path) else None
+            for path, status in {**listing.files, **written}.items()
+            if status.st_mtime_ns != work.template.modified_ns
+        }
+        index = work.template.patched(indexed, rewritten)
+        if tip and move_repository(
+            directory, f".git/{tree.history.branch}", (before, snapshot), branch, commit, index
+        ):
+            work.index.rewritten(indexed, index)
+            work.commits.note_move(tip, commit)
+
+    def _committed(self, move: Move, differences: Differences) -> Iterator[FileChange]:
+        """Yield the edits that a program has added to its own commits, as they are after a move."""
+        for edit in differences.changes:
+            if self._work.index.holds(edit.path, edit.after):
+                after, content = move.files.get(edit.path, edit.after), edit.content
+                if after is not None and after != edit.after:
+                    content = move.tree.contents.read(after.blob)
+                yield FileChange(edit.path, edit.before, after, content)

@@ -1,0 +1,175 @@
+"""Asks git for the commits, branches and stashes that a program has made in its checkout."""
+
+import asyncio
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+import pygit2
+
+from codeconvoy.workers.checkouts.sandboxed_git import GitRunner, UnreadableCheckout
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.snapshots.git_directory import current_branch, detached_head
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+_GIT_SECONDS = 60.0
+MAX_COMMITS = 100
+"""The number of commits whose messages are used."""
+MOVED_COMMITS = "Your commits on snapshot"
+"""The title of the commit that replaces a program's commits when its checkout moves."""
+_MAX_MESSAGE_BYTES = 64 * 1024
+_MAX_GRAPH_BYTES = 16 * 1024**2
+_SIGNS_OF_USE = (".git/logs", ".git/COMMIT_EDITMSG", ".git/refs/stash")
+"""git creates the first with any commit, branch or stash, unless the program has turned reflogs off."""
+_LIST_COMMITS = r"""
+head=$(git rev-list --ignore-missing -1 HEAD --)
+stashes=$(git rev-list --ignore-missing --walk-reflogs refs/stash --)
+branches=$(git for-each-ref --format='%(objectname) %(refname:lstrip=2)' refs/heads)
+printf '%s\0' "$head" "$stashes" "$branches"
+{ cat; printf '%s\n' $head $stashes; echo "$branches" | cut -d ' ' -f 1; } | grep . |
+  git rev-list --ignore-missing --stdin --parents --encoding=UTF-8 --format=%B%x00 --
+"""
+"""Prints the fields of a `CommitGraph`. Further revisions are read from stdin."""
+_ID = re.compile("[0-9a-f]{40}")
+_BRANCH = re.compile(f"({_ID.pattern}) (.+)")
+_COMMIT = re.compile(rb"\n?commit ([0-9a-f]{40})((?: [0-9a-f]{40})*)\n(.*)", re.DOTALL)
+
+
+class OwnCommit(NamedTuple):
+    parents: Sequence[str]
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class CommitGraph:
+    """The refs of a checkout, as git has listed them. The program may have forged any of it."""
+
+    head: str = ""
+    stashes: Sequence[str] = ()
+    """The newest first."""
+    branches: Mapping[str, str] = field(default_factory=dict)
+    commits: Mapping[str, OwnCommit] = field(default_factory=dict)
+    """The commits that are neither snapshots nor part of the project's history."""
+
+    @classmethod
+    def parse(cls, output: bytes, borrowed: pygit2.Repository) -> "CommitGraph":
+        """Parse git's output. Of the `borrowed` commits, only those of moves hold the program's work."""
+        head, stashes, branches, *records = (*output.split(b"\0"), b"", b"")
+        commits = {
+            match[1].decode(): OwnCommit(
+                match[2].decode().split(), match[3][:_MAX_MESSAGE_BYTES].decode(errors="replace").strip()
+            )
+            for match in filter(None, map(_COMMIT.match, records))
+            if match[3].startswith(MOVED_COMMITS.encode()) or match[1].decode() not in borrowed
+        }
+        tips = {name: tip for tip, name in _BRANCH.findall(os.fsdecode(branches))}
+        return cls(os.fsdecode(head), _ID.findall(os.fsdecode(stashes)), tips, commits)
+
+    def ancestry(self, tip: str, replaced: Mapping[str, str]) -> Iterator[str]:
+        """Yield the program's commits that a tip contains and those that they build on, parents first.
+
+        Args:
+            tip: the commit to begin at.
+            replaced: for some commits, another one that counts as the first parent.
+        """
+        waiting, seen = [(tip, False)], set[str]()
+        while waiting:
+            commit, has_parents_listed = waiting.pop()
+            if has_parents_listed:
+                yield commit
+            elif commit and commit not in seen:
+                seen.add(commit)
+                parents = self.commits[commit].parents if commit in self.commits else ()
+                waiting.append((commit, True))
+                waiting += ((parent, False) for parent in (*reversed(parents), replaced.get(commit, "")))
+
+
+class OwnCommits:
+    """The commits of one checkout's program."""
+
+    def __init__(self, path: Path, git: GitRunner | None, tree: SnapshotTree) -> None:
+        self._path, self._git, self._history, self._shared = path, git, tree.history, tree.shared
+        self.snapshot = tree.commit()
+        """The commit that stands for the checkout's snapshot."""
+        self._replaced: dict[str, str] = {}
+        """For each commit that a move has put on the program's branch, the commit that was there before."""
+        self._graph = CommitGraph()
+        self.timeout_seconds = _GIT_SECONDS
+        """The time that git gets to read the checkout."""
+
+    def note_move(self, old_tip: str, new_tip: str) -> None:
+        """Note that a move has rewritten the program's branch, so that the messages on it are kept."""
+        if new_tip != old_tip and _ID.fullmatch(old_tip):
+            self._replaced[new_tip] = old_tip
+
+    async def run_git(self, script: str, stdin: str, limit: int, deadline: float) -> bytes:
+        """Run a script as `GitRunner.run` does, until a time on the event loop's clock."""
+        if self._git is None:
+            raise UnreadableCheckout("the checkout has no sandbox in which git could read it")
+        try:
+            async with asyncio.timeout_at(deadline):
+                return await self._git.run(script, stdin, limit, self._shared)
+        except TimeoutError:
+            raise UnreadableCheckout("git did not read it in time") from None
+
+    async def read(self, deadline: float) -> CommitGraph:
+        """Read the refs and commits.
+
+        Raises:
+            UnreadableCheckout: git can't read them before this time on the event loop's clock.
+        """
+        with Directory(self._path) as directory:
+            has_used_git = any(directory.blocking_path(path) == path for path in _SIGNS_OF_USE)
+        if not has_used_git:
+            self._graph = CommitGraph()
+            return self._graph
+        borrowed = (self.snapshot, *self._history.bases.tips.values())
+        revisions = (*(f"^{commit}" for commit in borrowed), *self._replaced, *self._replaced.values())
+        stdin = "".join(f"{revision}\n" for revision in revisions)
+        output = await self.run_git(_LIST_COMMITS, stdin, _MAX_GRAPH_BYTES, deadline)
+        self._graph = await asyncio.to_thread(CommitGraph.parse, output, self._history.store.repo)
+        return self._graph
+
+    @property
+    def messages(self) -> Sequence[str]:
+        """The messages of the commits that HEAD contained at the last `read`, the oldest first."""
+        graph, commits = self._graph, self._graph.commits
+        # `git commit --amend --no-edit` gives the commit of a move another id.
+        by_message = {commits[new].message: old for new, old in self._replaced.items() if new in commits}
+        amended = {
+            name: by_message[own.message] for name, own in commits.items() if own.message in by_message
+        }
+        kept = (
+            commits[name] for name in graph.ancestry(graph.head, amended | self._replaced) if name in commits
+        )
+        messages = (commit.message for commit in kept if len(commit.parents) < 2)
+        return [text for text in messages if text and not text.startswith(MOVED_COMMITS)][:MAX_COMMITS]
+
+    async def detached_at(self) -> str:
+        """Return the commit of the history for which the program has left its branch; else empty.
+
+        HEAD is detached at that commit, as during `git bisect`, or it is on a base branch or builds on one
+        that lacks the snapshot. git runs only for a new commit on another branch than the first one.
+
+        Raises:
+            UnreadableCheckout: git can't read the commits.
+        """
+        history, repo = self._history, self._history.store.repo
+        with Directory(self._path) as directory:
+            head, (branch, tip) = detached_head(directory), current_branch(directory)
+        if _ID.fullmatch(head) and head in repo:
+            return head
+        tip = tip or head
+        if branch == f".git/{history.branch}" or not history.bases.tips or not _ID.fullmatch(tip):
+            return ""
+        if tip not in repo and tip not in self._graph.commits:
+            await self.read(asyncio.get_running_loop().time() + self.timeout_seconds)
+        forks = [name for name in self._graph.ancestry(tip, {}) if name in repo]
+        if any(contains(repo, fork, self.snapshot) for fork in forks):
+            return ""
+        shown = {*history.bases.tips.values(), *history.tags.values()}
+        return next((fork for fork in forks if fork in shown), "")

@@ -1,0 +1,72 @@
+"""Runs git on a checkout's `.git`. Its program controls that, so git runs in the program's sandbox."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Protocol
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.workers.sandbox.sandbox import Sandbox
+
+GIT_VARIABLES = {
+    "GIT_DIR": ".git",
+    "GIT_CONFIG_GLOBAL": "/dev/null",
+    "GIT_CONFIG_NOSYSTEM": "1",
+    "GIT_NO_REPLACE_OBJECTS": "1",
+    "GIT_ALLOW_PROTOCOL": "none",  # a partial clone would fetch missing objects
+    "GIT_INDEX_FILE": ".git/no-index",  # `git diff-tree` would read the real one, which may be large
+    "GIT_CONFIG_COUNT": "1",
+    "GIT_CONFIG_KEY_0": "core.fsmonitor",
+    "GIT_CONFIG_VALUE_0": "false",
+}
+
+
+class UnreadableCheckout(Exception):
+    """git can't read a checkout. The message is the reason."""
+
+
+class GitRunner(Protocol):
+    """Runs shell scripts that call git in one checkout, also while its program is running."""
+
+    async def run(self, script: str, stdin: str, limit: int, read_only: Sequence[str]) -> bytes:
+        """Return the script's output, which is untrusted. The caller sets a timeout.
+
+        `read_only` are the directories with the objects that the checkout borrows.
+
+        Raises:
+            UnreadableCheckout: the script has failed, or has printed more than `limit` bytes.
+        """
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class SandboxedGit:
+    """The `GitRunner` of a sandbox. Nothing that it starts can change the checkout's files."""
+
+    sandbox: Sandbox
+
+    async def run(self, script: str, stdin: str, limit: int, read_only: Sequence[str]) -> bytes:
+        try:
+            session = await self.sandbox.start_beside(
+                ["/bin/sh", "-ec", script], GIT_VARIABLES, read_only=read_only, directory=""
+            )
+        except Unavailable as error:  # the program may have used up the sandbox's processes
+            raise UnreadableCheckout(f"git can't be started: {error.reason}") from error
+        try:
+            await session.write(stdin.encode())
+            session.close_stdin()
+            output = bytearray()
+            async with aclosing(session.chunks()) as chunks:
+                async for chunk in chunks:
+                    output += chunk
+                    if len(output) > limit:
+                        raise UnreadableCheckout("it is too large to be read")
+            if await session.wait():
+                complaint = session.errors().decode(errors="replace").strip().rpartition("\n")[2]
+                raise UnreadableCheckout(f"git can't read it: {complaint[:MAX_QUOTE_CHARS]}")
+            return bytes(output)
+        finally:
+            await asyncio.shield(session.kill())
+            session.close()

@@ -1,0 +1,67 @@
+"""Explains a failed `prepare` or check, by its exit status and the table in `ecosystems.failures`."""
+
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from codeconvoy.schemas.globs import matches
+from codeconvoy.workers.checks.runs.causes import find_cause, shorten
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.failures import (
+    EXECUTABLE_REMEDY,
+    NETWORK_REMEDY,
+    PROGRAM_REMEDY,
+    Fault,
+    find_symptom,
+)
+
+_BY_STATUS = {126: EXECUTABLE_REMEDY, 127: PROGRAM_REMEDY}
+_MIRROR = "Check the network and the user-level mirror settings; CONVOY_SANDBOX_MIRRORS adds private hosts"
+_UNKNOWN = (
+    "If it works in your shell, add what the sandbox lacks to the worker's CONVOY_SANDBOX_PATHS or "
+    "CONVOY_SANDBOX_VARIABLES"
+)
+_IMPORT_LISTS = gather(lambda ecosystem: ecosystem.import_lists)
+_REQUIREMENT = re.compile(r"""(?m)(?:^[ \t]*(?:- )?|["'])([@\w][\w./-]*) *(?=["'<>=~!;\[\r]|$)""")
+
+
+@dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """Why a command has failed."""
+
+    cause: str
+    """The line of the output that shows the cause."""
+    remedy: str
+    has_started: bool = True
+
+
+def diagnose_check(
+    command: str, exit_code: int, output: str, packages: Iterable[str] = (), *, is_prepared: bool = True
+) -> Diagnosis:
+    """Explain a failed check, and decide whether it has started at all.
+
+    A missing program must be in the command, and a missing module among the project's declared `packages`.
+    Anything else may be the job's to write. So may a file of a package that `prepare` has installed.
+    """
+    words = re.findall(r"[\w./@+-]+", command)
+    quoted = [f"'{name}{end}" for name in packages for end in ("'" if is_prepared else "'/")]
+    names = {*words, *(word.rpartition("/")[2] for word in words), *quoted}
+    if sighting := find_symptom(Fault.CANNOT_START, output, names):
+        return Diagnosis(shorten(sighting.line), sighting.remedy, has_started=False)
+    has_started = exit_code not in _BY_STATUS
+    # These select only a remedy, since a failing test may print them as well.
+    if sighting := find_symptom(Fault.ENVIRONMENT, output) or find_symptom(Fault.CANNOT_START, output):
+        return Diagnosis(shorten(sighting.line), sighting.remedy, has_started)
+    return Diagnosis(find_cause(output), _BY_STATUS.get(exit_code, _UNKNOWN), has_started)
+
+
+def declared_packages(paths: Iterable[str], read: Callable[[str], bytes]) -> set[str]:
+    texts = (read(path).decode(errors="replace") for path in paths if matches(_IMPORT_LISTS, path))
+    names = {name for text in texts for name in _REQUIREMENT.findall(text)}
+    return names | {name.lower().replace("-", "_") for name in names}
+
+
+def remedy_for_prepare(command: str, output: str) -> str:
+    """Return the remedy for a failed `prepare`, which differs from a check in having a network."""
+    remedy = diagnose_check(command, 1, output).remedy
+    return _MIRROR if remedy == NETWORK_REMEDY or "CONVOY_SANDBOX_MIRRORS" in output else remedy

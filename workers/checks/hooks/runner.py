@@ -1,0 +1,209 @@
+"""Runs a job's hooks in a fresh checkout, as `git commit` would run them on a staged change."""
+
+import asyncio
+import os
+import posixpath
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+import msgspec
+
+from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.excerpts import without_colours
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
+from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.checks.blame import Blame, investigate
+from codeconvoy.workers.checks.hooks.managers import (
+    CONFIGURATION,
+    FAILED_HOOK,
+    MISSING_TOOL,
+    manager_of,
+)
+from codeconvoy.workers.checks.runs.causes import shorten
+from codeconvoy.workers.checks.runs.preparation import PrepareFailed, outcome_of_prepare
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.prepared.inputs import digest, select_inputs
+from codeconvoy.workers.prepared.prepared import Prepared
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange
+
+MAX_SAMPLES = 30
+"""Files on which the hooks are tried before a job."""
+_EDITS = ".convoy-hook-edits"
+"""A folder in the home, for git's raw diff of the hooks' edits and for their blobs."""
+_LISTED = re.compile(rb":\d+ (\d+) [0-9a-f]+ ([0-9a-f]+) \w\0([^\0]+)\0")
+_MODES = {b"100644": Mode.FILE, b"100755": Mode.EXECUTABLE, b"120000": Mode.SYMLINK}
+_SCRIPT = f"""\
+hook=$1 before=$2 after=$(git rev-parse HEAD) || exit
+for folder in "$PWD" "$PWD/$3"; do PATH="$folder/node_modules/.bin:$folder/.venv/bin:$PATH"; done
+git checkout -q -f -B convoy/hooks && git reset -q --soft "$before" || exit
+for pass in 1 2 3; do
+  staged=$(git write-tree)
+  sh -c "$hook"; status=$?
+  [ $status = 0 ] && break
+  git add -u
+  [ "$(git write-tree)" = "$staged" ] && break
+done
+git diff --cached --name-only --no-renames -z "$before" | git update-index -z --remove --stdin
+mkdir -p ~/{_EDITS} && git diff-index --cached -z "$after" >~/{_EDITS}/list || exit
+git diff-index --cached --diff-filter=d "$after" | while read -r _ _ _ blob _; do
+  git cat-file blob "$blob" >~/{_EDITS}/"$blob"
+done
+exit $status
+"""
+"""Stages the change on a branch that no hook forbids. If a hook fails after it has fixed files, they are
+staged and it runs again, as a person would do. At the end the staged files that hooks have edited are listed.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class HookResult:
+    """The result of running the hooks on a change."""
+
+    refusal: str = ""
+    """The hooks' output, if they refuse the change."""
+    problem: str = ""
+    """Why they can't judge any change, in one line."""
+    edits: Sequence[FileChange] = ()
+    """The files that they have changed, as edits of the tree before the change."""
+    cause: str = ""
+    """The refusal in one line."""
+
+
+@dataclass(frozen=True, slots=True)
+class HookRunner:
+    """The hooks of one job."""
+
+    hooks: str
+    """The job's `hooks`."""
+    commands: SnapshotCommands
+    seconds: float
+    """The time limit of one run."""
+
+    async def run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
+        """Run the hooks on the change between two trees. Only what the change causes is a refusal.
+
+        Raises:
+            Unavailable: there is no sandbox.
+        """
+        may_be_broken = any(map(CONFIGURATION.search, after.files.since(before.files)))
+        unchanged = HookResult()
+        changed = unchanged
+
+        async def refuses_change() -> bool:
+            nonlocal changed
+            changed = await self._run(before, after)
+            # If the change edits the hooks, a missing tool may be its fault.
+            if not may_be_broken and (missing := _missing_tool(changed)):
+                changed = HookResult(problem=missing)
+            return bool(changed.refusal)
+
+        async def accepts_no_change() -> bool:
+            nonlocal unchanged
+            unchanged = HookResult(problem=await self._problem_without_change(before))
+            return not unchanged.problem
+
+        blame = await investigate(refuses_change, accepts_no_change)
+        return unchanged if blame is Blame.BASELINE else changed
+
+    async def describe(self, tree: SnapshotTree) -> str:
+        """Try the hooks on one file of each type, and return a line for the user on whether they run."""
+        before = tree.changed(dict.fromkeys(_samples(tree.committed.keys() & tree.files.keys())))
+        result = await self._run(before, tree)
+        problem = result.problem or _missing_tool(result)
+        if problem := problem or (result.refusal and await self._problem_without_change(tree)):
+            return f"Warning: {self.warning(problem)}"
+        return f"Hooks: {self.hooks!r} runs on each agent's changed files"
+
+    def warning(self, problem: str) -> str:
+        return f"the hooks can't run, so changes land without {self.hooks!r}: {problem}"
+
+    async def _problem_without_change(self, tree: SnapshotTree) -> str:
+        self.commands.log.note("[the hooks run again, without any change]")
+        result = await self._run(tree, tree)
+        return f"they fail without any change: {result.cause}" if result.refusal else result.problem
+
+    async def _install(self, before: SnapshotTree, after: SnapshotTree) -> Prepared | None:
+        """Return the hooks' own tools. If a job can't install them, its agents don't all try again."""
+        manager = manager_of(self.hooks)
+        if not manager.install:
+            return None
+        installer = self.commands.with_setup(
+            prepare=manager.install, prepare_inputs=manager.inputs, directory=""
+        )
+        # A result that is made on edits serves no other edits.
+        if any(matches(manager.inputs, path) for path in after.files.since(before.files)):
+            return await installer.prepare(after)
+        inputs = await asyncio.to_thread(select_inputs, manager.install, manager.inputs, "", before)
+        key = installer.job_id, digest(manager.install, inputs)
+        return await installer.preparations.failed_installs.attempt(key, partial(installer.prepare, before))
+
+    async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
+        commands, manager = self.commands, manager_of(self.hooks)
+        setup = commands.setup
+        try:
+            prepared = await commands.prepare(after)
+            tools = await self._install(before, after)
+        except AgentError as error:
+            outcome = outcome_of_prepare(error)
+            if outcome.may_be_outage:  # the control run would find its results in the cache
+                return HookResult(problem=outcome.cause)
+            if isinstance(error, PrepareFailed) and error.command == manager.install:
+                return HookResult(error.describe("their installation"), cause=outcome.cause)
+            return HookResult(outcome.output, cause=outcome.cause)
+        base = await asyncio.to_thread(before.commit)
+        argv = ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory]
+        try:
+            async with commands.open(after, self.seconds, prepared, tools) as project:
+                outcome = await project.run(argv, label=self.hooks)
+                edits = await project.sandbox.in_thread(_read_edits, project.sandbox, before)
+        except ServiceFailed as failed:
+            return HookResult(problem=failed.cause)
+        if outcome.has_passed:
+            return HookResult(edits=edits)
+        refusal = without_colours(max(outcome.output, outcome.excerpt, key=len)) or outcome.cause
+        failed_hooks = FAILED_HOOK.findall(refusal)
+        cause = shorten(f"{failed_hooks[-1]} failed") if failed_hooks else outcome.cause
+        return HookResult(refusal, edits=edits, cause=cause)
+
+
+def _missing_tool(result: HookResult) -> str:
+    """Return the line of a refusal that reports a program which the sandbox lacks."""
+    return shorten(next(filter(MISSING_TOOL.search, result.refusal.splitlines()), ""))
+
+
+async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: SnapshotTree) -> Checked:
+    """Add a line on the job's hooks to the result of a preflight, unless that stops the job."""
+    if not (runner.hooks and preflight.executed):
+        return preflight
+    return msgspec.structs.replace(preflight, reason=f"{preflight.reason}\n{await runner.describe(tree)}")
+
+
+def _read_edits(sandbox: Sandbox, tree: SnapshotTree) -> list[FileChange]:
+    edits, room = [], MAX_PROPOSAL_BYTES
+    with Directory(sandbox.home) as home:
+        for mode, blob, name in _LISTED.findall(home.read(f"{_EDITS}/list", MAX_PROPOSAL_BYTES) or b""):
+            path, entry, content = os.fsdecode(name), None, None
+            if mode in _MODES:
+                content = home.read(f"{_EDITS}/{blob.decode()}", room + 1)
+                if content is None or (room := room - len(content)) < 0:
+                    raise AgentError(f"the hooks' edits are over {MAX_PROPOSAL_BYTES:,} bytes, or unreadable")
+                entry = Entry(blob=blob_id(content), mode=_MODES[mode])
+            if not tree.why_refused(path):
+                edits.append(FileChange(path, tree.files.get(path), entry, content))
+    return edits
+
+
+def _samples(paths: Collection[str]) -> list[str]:
+    """Return one file for each of the most frequent extensions: most hooks run only for some types."""
+    by_type: dict[str, list[str]] = {}
+    for path in sorted(paths):
+        by_type.setdefault(posixpath.splitext(path)[1] or posixpath.basename(path), []).append(path)
+    return [same[-1] for same in sorted(by_type.values(), key=len, reverse=True)[:MAX_SAMPLES]]

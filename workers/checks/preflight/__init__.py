@@ -1,0 +1,4 @@
+"""Tries a job's `prepare` and check before any agent starts.
+
+`preflight` runs them. If they fail, `ignored_files` names files of the user's clone that they may need.
+"""

@@ -1,0 +1,133 @@
+"""Tries a job's `prepare` and check on the files that the job begins with."""
+
+import asyncio
+from functools import partial
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.named_checks import check_commands, shell_line
+from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.diagnosis import (
+    declared_packages,
+    diagnose_check,
+    remedy_for_prepare,
+)
+from codeconvoy.workers.checks.preflight.durations import with_durations
+from codeconvoy.workers.checks.preflight.ignored_files import name_ignored_files
+from codeconvoy.workers.checks.runs.causes import shorten
+from codeconvoy.workers.checks.runs.junit import ReportedTest
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.whole_check import run_check
+from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
+
+CHECK_SECONDS = 180.0
+"""A check that runs this long has shown that it starts, and agents don't wait for its end."""
+_OUTAGE_REMEDY = "If the network or a package index is down, try again later: retries did not help"
+REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
+
+
+def check_directory(tree: SnapshotTree, directory: str) -> None:
+    """Check that a snapshot has the folder in which a job's commands start.
+
+    Raises:
+        BadInput: it has not.
+    """
+    if directory and not any(path.startswith(f"{directory}/") for path in tree.files):
+        raise BadInput("directory", f"there is no folder {directory!r}", "Name a folder with committed files")
+
+
+async def run_preflight(
+    commands: SnapshotCommands,
+    tree: SnapshotTree,
+    seconds: float = CHECK_SECONDS,
+    reuse: Reuse = Reuse.SAME_FILES,
+) -> Checked:
+    """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
+
+    Raises:
+        AgentError: `prepare` could not run now, and may be retried.
+        BadInput: the folder in which they start does not exist.
+    """
+    setup = commands.setup
+    check_directory(tree, setup.directory)
+    missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
+    outcome = await run_check(commands, tree, seconds, reuse)
+    if outcome.failed_prerequisite is Prerequisite.PREPARE:
+        output = outcome.output
+        remedy = missing + remedy_for_prepare(setup.prepare, output)
+        if outcome.may_be_outage:
+            remedy += f". {_OUTAGE_REMEDY}"
+        reason = f"{outcome.cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
+        return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
+    verdict = await asyncio.to_thread(_judge, outcome, tree, setup, seconds)
+    remedy = missing + verdict.remedy if verdict.is_red else verdict.remedy
+    # Even a check that passes may have used another tool or mirror than the user's shell.
+    warnings = "".join(
+        f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems
+    )
+    checked = replace(verdict, reason=verdict.reason + warnings, remedy=remedy)
+    checked = await with_durations(checked, outcome, commands, tree)
+    return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
+
+
+def after_earlier_pass(checked: Checked) -> Checked:
+    """Return a preflight's result for a workspace that has passed before, where nothing lands unchecked."""
+    if not checked.checks_nothing:
+        return checked
+    warning = "Warning: the branch has passed before, so only changes that make the check pass can land"
+    reason = f"{_describe_red(checked.exit_code, checked.cause)}\n{warning}"
+    return replace(checked, reason=reason, checks_nothing=False)
+
+
+def _describe_red(exit_code: int, cause: str) -> str:
+    return f"the check fails before any change (exit status {exit_code}): {cause}"
+
+
+def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
+    output, code = outcome.output, outcome.exit_code
+    checked = partial(Checked, passed=code == 0, exit_code=code, detail=output, seconds=outcome.seconds)
+    if outcome.failed_prerequisite is not None:
+        prefix = "there is no sandbox: " if outcome.failed_prerequisite is Prerequisite.SANDBOX else ""
+        return checked(executed=False, reason=prefix + output, remedy=outcome.remedy)
+    if code == 0:
+        reason = "the check passes" if setup.check else "prepare succeeds"
+        if outcome.is_remembered and setup.check:
+            reason += " (remembered from a run of the last hour)"
+        return checked(executed=True, reason=reason, is_remembered=outcome.is_remembered)
+    if outcome.timed_out:
+        reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
+        return checked(executed=True, reason=reason)
+    problem = outcome.junit.problem if outcome.junit else ""
+    if outcome.is_overruled and problem:
+        return checked(executed=False, reason=f"the check passes, but {problem}", remedy=REPORT_REMEDY)
+    red = partial(checked, is_red=True, cause=outcome.cause)
+    packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
+    diagnosis = diagnose_check(
+        shell_line(setup.check), code, output, packages, is_prepared=bool(setup.prepare)
+    )
+    if not (diagnosis.has_started or outcome.tests_passed):
+        reason = f"the check can't start (exit status {code}): {diagnosis.cause}"
+        remedy = ". ".join(filter(None, (diagnosis.remedy, problem and REPORT_REMEDY)))
+        return red(executed=False, reason=reason, remedy=remedy)
+    if lack := find_symptom(Fault.ENVIRONMENT, outcome.excerpt):
+        reason = f"the check needs {lack.need}, which the sandbox lacks: {shorten(lack.line)}"
+        return red(executed=False, reason=reason, remedy=lack.remedy)
+    reason = _describe_red(code, outcome.cause)
+    if outcome.junit is not None and outcome.junit.failed:
+        for name in sorted(outcome.failed_commands):
+            if ReportedTest.of_command(name) in outcome.junit.failed:
+                reason += f"\nWarning: nothing is checked by {name} until it passes: it reports no test"
+        return red(executed=True, reason=reason, remedy=diagnosis.remedy)
+    why = problem or ("its report lists no failed test" if outcome.junit else "it has no check_report")
+    if len(check_commands(setup.check)) > len(outcome.failed_commands) > 0:
+        names = ", ".join(sorted(outcome.failed_commands))
+        reason += f"\nWarning: nothing is checked by {names} until it passes: {why}"
+    else:
+        reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
+    remedy = ". ".join(filter(None, (diagnosis.remedy, problem and REPORT_REMEDY)))
+    return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy)

@@ -1,0 +1,142 @@
+"""The result of a command, and of a check that consists of several."""
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Self
+
+from codeconvoy.schemas.errors import ServiceFailed, Unavailable
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.checks.runs.causes import digest_of, find_failed_tests
+from codeconvoy.workers.checks.runs.junit import JunitReport
+
+OUTPUT_CHARS = 8_000
+"""This many characters at the end of a command's output are kept."""
+
+
+class Prerequisite(StrEnum):
+    """Something without which a command has no result."""
+
+    SANDBOX = "sandbox"
+    PREPARE = "prepare"
+    SERVICE = "service"
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Conditions:
+    """The conditions under which a command has run."""
+
+    is_sandboxed: bool = False
+    """The command was isolated from the machine."""
+    unset_limits: tuple[str, ...] = ()
+    """The limits that could not be enforced: `files`, `memory`, `processes`."""
+    is_fresh: bool = False
+    """The run has reused nothing but downloads."""
+    has_build_cache: bool = False
+    """The command has started with what an earlier run had built."""
+    has_prepared: bool = False
+    """`prepare` has run for it."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class _History:
+    """What earlier runs contribute to an outcome."""
+
+    is_remembered: bool = False
+    """No command was run: each has passed before."""
+    has_older_pass: bool = False
+    """At least one command was not run again."""
+    earlier_failure: str = ""
+    """Why this command, which has now passed, once failed on the same files. If set, it is flaky."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Times:
+    """How long a command has taken."""
+
+    seconds: float = 0.0
+    """The time of the slowest command, including those that were not run again."""
+    durations: dict[str, float] = field(default_factory=dict)
+    """The time of each command of a check that has run, by its name."""
+    last_output_seconds: float = 0.0
+    """The time from the command's start to its last output."""
+
+
+@dataclass(frozen=True)
+class CommandOutcome(_Conditions, _History, _Times):
+    """How a command has ended. Its parts are base classes, because a pass is stored as one flat object."""
+
+    status: CheckOutcome
+    output: str = ""
+    """The end of stdout and stderr, without blank lines around it."""
+    junit: JunitReport | None = None
+    """The contents of the command's JUnit reports; None if none were expected, or it has timed out."""
+    cause: str = ""
+    """One line that explains a failure."""
+    exit_code: int = 0
+    """128 + N if signal N ended it; -1: not executed; 1 instead of 0 if it `is_overruled`."""
+    failed_prerequisite: Prerequisite | None = None
+    """If this is set, `output` and `cause` describe its failure, and the command has not started."""
+    remedy: str = ""
+    """How to repair that prerequisite, if that is known."""
+    excerpt: str = ""
+    """The start and the end of a failed command's output, in which its cause is searched."""
+    tests_passed: int = 0
+    """The number of passed tests that unittest or pytest has reported; 0 if neither ran."""
+    is_overruled: bool = False
+    """The command has exited with 0, and fails only because of its reports."""
+    may_be_outage: bool = False
+    """`prepare` has used the network and failed. No wording shows whether the files are at fault."""
+    failed_commands: frozenset[str] = frozenset()
+    """The names of the failed commands, if the check has several."""
+
+    @classmethod
+    def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:
+        """Return the outcome of a command whose prerequisite has failed."""
+        return cls(
+            CheckOutcome.NOT_STARTED,
+            end_of(output),
+            cause=cause,
+            exit_code=-1,
+            failed_prerequisite=prerequisite,
+            remedy=remedy,
+            has_prepared=prerequisite is Prerequisite.PREPARE,
+        )
+
+    @classmethod
+    def unavailable(cls, error: Unavailable) -> Self:
+        if isinstance(error, ServiceFailed):
+            return cls.without(Prerequisite.SERVICE, error.reason, error.cause, error.remedy)
+        output = f"{error.reason}. {error.remedy}"
+        return cls.without(Prerequisite.SANDBOX, output, error.reason, "See `convoy doctor`")
+
+    @property
+    def has_passed(self) -> bool:
+        return self.status is CheckOutcome.PASSED
+
+    @property
+    def timed_out(self) -> bool:
+        return self.status is CheckOutcome.TIMED_OUT
+
+    def name_failed_tests(self) -> list[str]:
+        """Return the tests that have failed, by the report or else by the output."""
+        if self.status is not CheckOutcome.FAILED:
+            return []
+        reported = sorted(map(str, self.junit.failed)) if self.junit else []
+        return reported or find_failed_tests(self.excerpt or self.output)
+
+    @property
+    def digest(self) -> str:
+        """The output for an agent that is to mend a failure. After a timeout, its end shows what hangs."""
+        if self.status is not CheckOutcome.FAILED:
+            return self.output
+        return digest_of(self.excerpt if len(self.excerpt) > OUTPUT_CHARS else self.output)
+
+    @property
+    def has_verdict(self) -> bool:
+        """Whether the outcome may depend on the files, and is not a failure of the machine."""
+        return self.failed_prerequisite in (None, Prerequisite.PREPARE)
+
+
+def end_of(output: str) -> str:
+    return last_lines(output.strip(), OUTPUT_CHARS)

@@ -1,0 +1,176 @@
+"""Remembers on disk which commands of a check have passed on which files, for all processes of a machine.
+
+Only runs in a new sandbox on a new copy of a tree are stored, so no leftover file of an agent has a part in
+one. A failure never replaces a run. It is stored only to recognise a flaky command.
+"""
+
+import contextlib
+import json
+import logging
+import os
+import re
+import secrets
+import time
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from functools import cached_property
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+import pygit2
+
+from codeconvoy.schemas import decoding
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.timings import CommandTimes
+from codeconvoy.workers.prepared.inputs import digest, history_of
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+VALID_SECONDS = 3600
+"""A check may also depend on the clock, or on a file of the machine that no fingerprint covers."""
+MAX_KEPT = 256
+_FILE_NAME = re.compile(r"[0-9a-f]{24}(\.[0-9a-f]{24}){1,2}|new\.[0-9a-f]{16}")
+_Stored = TypeVar("_Stored")
+
+logger = logging.getLogger(__name__)
+
+
+class Reuse(Enum):
+    """The earlier passes that may replace a run."""
+
+    NONE = auto()
+    SAME_TREE = auto()
+    SAME_FILES = auto()
+    """Also a pass from scratch with another git history, as before `convoy apply`. For a job's base."""
+
+
+class StoredPass(msgspec.Struct, frozen=True, kw_only=True):
+    """A run of one command that has passed."""
+
+    outcome: CommandOutcome
+    prepared: str
+    """The name of the result of `prepare` that the run has used."""
+    job_id: str
+
+
+class StoredFailure(msgspec.Struct, frozen=True, kw_only=True):
+    """A run of one command that has failed."""
+
+    cause: str
+    is_fresh: bool
+
+
+@dataclass(frozen=True)
+class CommandPasses:
+    """The runs of one command in one environment, as they bear on one tree. All calls block."""
+
+    directory: Path
+    key: str
+    """A hash of the command, its settings and the worker's tools."""
+    tree: SnapshotTree
+    job_id: str = ""
+
+    @property
+    def times(self) -> CommandTimes:
+        return CommandTimes(self.directory.with_name("timings"), self.key)
+
+    def recall(self, prepared: str | None, reuse: Reuse) -> CommandOutcome | None:
+        """Return the pass that may replace a run with this result of `prepare`; None: a run from scratch."""
+        if self._earlier_failure() is not None:
+            return None
+        if reuse is Reuse.SAME_FILES and prepared is not None:
+            for other in self._on_same_files():
+                if other.outcome.is_fresh:
+                    return _remembered(other, is_fresh=False)
+        if (stored := _read(self._path, StoredPass)) is None:
+            return None
+        # Since an earlier job's pass, the date or the package index may have changed.
+        is_fresh = stored.outcome.is_fresh and bool(self.job_id) and stored.job_id == self.job_id
+        if not (is_fresh if prepared is None else stored.prepared == prepared):
+            return None
+        return _remembered(stored, is_fresh=is_fresh)
+
+    def record(self, outcome: CommandOutcome, prepared: str) -> CommandOutcome:
+        """Store a run, and return its outcome with the `earlier_failure` that shows it to be flaky."""
+        self.times.record(outcome)
+        if not outcome.has_passed:
+            self._record_failure(outcome)
+            return outcome
+        if outcome.is_sandboxed:  # otherwise any file of the machine may have had a part in the result
+            self._write(self._path, StoredPass(outcome=outcome, prepared=prepared, job_id=self.job_id))
+        failure = self._earlier_failure()
+        # If only the failure has used caches, these may have been outdated.
+        if failure is not None and (failure.is_fresh or not outcome.is_fresh):
+            return replace(outcome, earlier_failure=failure.cause)
+        return outcome
+
+    def _record_failure(self, outcome: CommandOutcome) -> None:
+        """If a pass would have replaced the failed run, all passes are forgotten."""
+        if self._on_same_files():
+            for path in self.directory.glob(f"{self.key}.*"):
+                path.unlink(missing_ok=True)
+        if self.job_id and not outcome.timed_out:  # the next run may simply have more time
+            self._write(self._failure_path, StoredFailure(cause=outcome.cause, is_fresh=outcome.is_fresh))
+
+    def _on_same_files(self) -> list[StoredPass]:
+        passes = (_read(path, StoredPass) for path in self.directory.glob(f"{self._path.stem}.*"))
+        return [stored for stored in passes if stored is not None]
+
+    def _earlier_failure(self) -> StoredFailure | None:
+        return _read(self._failure_path, StoredFailure) if self.job_id else None
+
+    def _write(self, path: Path, run: StoredPass | StoredFailure) -> None:
+        new = self.directory / f"new.{secrets.token_hex(8)}"
+        try:
+            self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)  # output may hold secrets
+            # The json module also takes file names that are not UTF-8.
+            new.write_text(json.dumps(msgspec.to_builtins(run)))
+            new.replace(path)
+            remove_passes(self.directory)
+        except OSError as error:  # the command only runs again
+            logger.warning("a run of the check was not stored: %s", error)
+
+    @property
+    def _failure_path(self) -> Path:
+        return self.directory / f"{digest(self.key, self.job_id)}{self._path.suffix}"
+
+    @cached_property
+    def _path(self) -> Path:
+        tree = self.tree
+        tree_id = tree.history.store.repo[tree.commit()].peel(pygit2.Tree).id
+        files = digest(str(tree_id), sorted(tree.missing))
+        return self.directory / f"{self.key}.{files}.{digest(files, history_of(tree))}"
+
+
+def _remembered(stored: StoredPass, *, is_fresh: bool) -> CommandOutcome:
+    return replace(
+        stored.outcome, is_remembered=True, has_older_pass=True, is_fresh=is_fresh, has_prepared=False
+    )
+
+
+def remove_passes(directory: Path, before: float = 0.0) -> None:
+    """Remove the passes that have expired, exceed `MAX_KEPT`, or were made before a Unix time."""
+    before = max(before, time.time() - VALID_SECONDS)
+    for count, (path, stored) in enumerate(_times(directory, "*").items()):
+        if stored < before or count >= MAX_KEPT:
+            path.unlink(missing_ok=True)
+
+
+def _times(directory: Path, pattern: str) -> dict[Path, float]:
+    """Return when each matching pass was stored, the latest first."""
+    times: dict[Path, float] = {}
+    for path in directory.glob(pattern):
+        with contextlib.suppress(FileNotFoundError):  # another process has just removed it
+            if _FILE_NAME.fullmatch(path.name):
+                times[path] = path.stat().st_mtime
+    return dict(sorted(times.items(), key=lambda item: -item[1]))
+
+
+def _read(path: Path, kind: type[_Stored]) -> _Stored | None:
+    try:
+        with path.open() as file:
+            if abs(time.time() - os.fstat(file.fileno()).st_mtime) > VALID_SECONDS:
+                return None
+            return decoding.convert(json.load(file), kind)
+    except (OSError, ValueError, msgspec.ValidationError):  # absent, damaged, or of another version
+        return None

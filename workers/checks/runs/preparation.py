@@ -1,0 +1,334 @@
+"""Runs a job's `prepare` command, and reuses its result while its tools and inputs are unchanged."""
+
+import asyncio
+import json
+import os
+import time
+import weakref
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.checks.runs.causes import find_cause, shorten
+from codeconvoy.workers.checks.runs.cores import Cores
+from codeconvoy.workers.checks.runs.failed_installs import FailedInstalls
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
+from codeconvoy.workers.checks.runs.toolchain_builds import ToolchainBuilds
+from codeconvoy.workers.prepared.build_caches import WarmStart
+from codeconvoy.workers.prepared.cache import PreparedCache
+from codeconvoy.workers.prepared.fresh_clone import FreshClone
+from codeconvoy.workers.prepared.inputs import digest, name_differences, select_inputs, versions
+from codeconvoy.workers.prepared.prepared import (
+    INPUTS,
+    Manifest,
+    Prepared,
+    measure,
+    store_files,
+)
+from codeconvoy.workers.prepared.writes import WriteFinder
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.forwarding import Forwarding
+from codeconvoy.workers.sandbox.launcher.places import CHECKOUT, HOME
+from codeconvoy.workers.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
+from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+RETRY_SECONDS = (2.0, 8.0)
+"""The pause before each further attempt of a `prepare` that has used the network and failed."""
+_MEGABYTE = 1024**2
+_EXCERPT_CHARS = 1000
+_FIRST_RUN = "this worker has no result of it for these tools"
+_FRESH_RUN = "a run from scratch reuses only downloads"
+_OTHER_EDITS = "its earlier result was made on other changes"
+
+
+class PrepareFailed(AgentError):
+    """A `prepare` has ended with an error."""
+
+    def __init__(self, command: str, exit_code: int, output: str, may_be_outage: bool = False) -> None:
+        self.command = command
+        self.exit_code = exit_code
+        self.output = output
+        self.may_be_outage = may_be_outage
+        super().__init__(self.describe(repr(command)))
+
+    @property
+    def cause(self) -> str:
+        silent = shorten(f"{self.command!r} has ended with status {self.exit_code}")
+        return find_cause(last_lines(self.output, _EXCERPT_CHARS)) or silent
+
+    def describe(self, subject: str) -> str:
+        """Return the failure in a sentence that begins with another name for the command."""
+        return f"{subject} has ended with status {self.exit_code}: {last_lines(self.output, _EXCERPT_CHARS)}"
+
+
+class PrepareCutShort(AgentError):
+    """A `prepare` was stopped before its own time limit, and might still have passed."""
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+        super().__init__(f"prepare was stopped after {seconds:.0f} s")
+
+
+def outcome_of_prepare(error: AgentError) -> CommandOutcome:
+    """Return the outcome of a command whose `prepare` has failed.
+
+    Raises:
+        AgentError: the error itself, if the task is to be retried.
+    """
+    if error.retryable:
+        raise error
+    if isinstance(error, PrepareCutShort):
+        stopped = CommandOutcome(CheckOutcome.TIMED_OUT, error.reason, cause=error.reason, exit_code=-1)
+        # A large download is silent too, so this never counts as a hang.
+        return replace(stopped, seconds=error.seconds, last_output_seconds=error.seconds)
+    if not isinstance(error, PrepareFailed):
+        return CommandOutcome.without(
+            Prerequisite.PREPARE, error.reason, f"prepare failed: {shorten(error.reason)}"
+        )
+    outcome = CommandOutcome.without(Prerequisite.PREPARE, error.reason, f"prepare failed: {error.cause}")
+    return replace(outcome, may_be_outage=error.may_be_outage)
+
+
+@dataclass(frozen=True, slots=True)
+class _Run:
+    """One run of a command."""
+
+    command: str
+    tree: SnapshotTree
+    directory: str
+    key: str
+    inputs: dict[str, str]
+    """The result of `select_inputs`."""
+    log: CommandLog
+    is_fresh: bool
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """Settings for Python's bytecode.
+
+        The result meets other versions of the project's files, and Python tells those apart only by their
+        size and second. So importing them must leave no bytecode. Compiling all dependencies costs several
+        times as much as importing some, and pays only in the base's result, which many sandboxes get.
+        """
+        is_shared = not (self.is_fresh or self.tree.committed.changes)
+        return {"PYTHONDONTWRITEBYTECODE": "1", **({"UV_COMPILE_BYTECODE": "1"} if is_shared else {})}
+
+    @property
+    def workspace(self) -> str:
+        """The workspace whose changes the command runs on; empty if it runs on a base commit."""
+        return self.tree.repositories.workspace if self.tree.committed.changes else ""
+
+    def may_use(self, result: Manifest) -> bool:
+        """Return whether the tree has all work of agents that a result was made on.
+
+        An install script may run any file, so one agent's rejected edit could otherwise affect the others.
+        """
+        return result.workspace in ("", self.workspace) and versions(self.tree, result.edits) == result.edits
+
+
+class Preparations:
+    """Runs `prepare` commands, in a sandbox with the web and without keys."""
+
+    def __init__(
+        self, cache: Path, policy: SandboxPolicy = STRICT, megabytes: int = PREPARED_MEGABYTES
+    ) -> None:
+        """Keep up to `megabytes` of results in the worker's cache, which several processes may use."""
+        self.policy = policy
+        """A result only works in a sandbox with the policy under which it was made."""
+        self._cache = PreparedCache(cache / "prepared", megabytes * _MEGABYTE)
+        self.passes = cache / "passes"
+        """The directory of `CommandPasses`."""
+        self.failed_installs = FailedInstalls()
+        self.toolchain_builds = ToolchainBuilds(self._cache, policy, self.failed_installs)
+        self.cores = Cores(cache / "cores")
+        self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
+
+    async def get(
+        self,
+        command: str,
+        tree: SnapshotTree,
+        *,
+        directory: str = "",
+        log: CommandLog | None = None,
+        inputs: Sequence[str] = (),
+        fresh: bool = False,
+    ) -> Prepared:
+        """Return what a command makes of a snapshot.
+
+        Args:
+            command: a line for /bin/sh.
+            tree: the snapshot.
+            directory: the folder that the command starts in.
+            log: receives the whole output.
+            inputs: the job's `prepare_inputs`.
+            fresh: run the command in a new `FreshClone`, even if there is a result.
+
+        Raises:
+            PrepareFailed: the command has failed.
+            AgentError: its result can't be stored.
+            Unavailable: there is no sandbox here.
+        """
+        log = log or CommandLog()
+        key = self.key(command, tree, directory)
+        selected = await asyncio.to_thread(select_inputs, command, inputs, directory, tree)
+        run = _Run(command, tree, directory, key, selected, log, fresh)
+        # Agents that start together wait for one run. Checks of different edits don't wait for each other.
+        async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
+            cached = None if fresh else await asyncio.to_thread(self._find, run)
+            if cached is None:
+                explanation = _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
+                await log.announce_prepare(explanation)
+                prepared = await self._make_with_retries(run)
+                await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, prepared.manifest))
+                return prepared
+        log.note("[prepare is reused: none of its inputs has changed]")
+        return cached
+
+    def estimate(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> float:
+        """Return the seconds of a command's latest run; 0 if a result can be reused. This blocks."""
+        key, selected = self.key(command, tree, directory), select_inputs(command, inputs, directory, tree)
+        if self._find(_Run(command, tree, directory, key, selected, CommandLog(), is_fresh=False)):
+            return 0.0
+        return self.latest_seconds(command, tree, directory)
+
+    def latest_seconds(self, command: str, tree: SnapshotTree, directory: str) -> float:
+        """Return the seconds of a command's latest run; 0 if there is none. This blocks."""
+        latest = self._cache.find(self.key(command, tree, directory), lambda result: result.build is None)
+        return latest.manifest.seconds if latest else 0.0
+
+    async def warm_start(
+        self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""
+    ) -> WarmStart:
+        """Return the build caches for a snapshot. `prepared` is the command's result, if there is one."""
+        return await WarmStart.find(self._cache, self.key(command, tree, directory), tree, prepared)
+
+    def key(self, command: str, tree: SnapshotTree, directory: str) -> str:
+        """Return a hash of a command, its repository, and all that a sandbox shows it of this machine."""
+        return digest(
+            command,
+            directory,
+            tree.repositories.source.repo.path,
+            self.policy.for_project(tree.clone).toolchains.fingerprint(),
+            self.policy.unsandboxed,
+        )
+
+    def _find(self, run: _Run) -> Prepared | None:
+        inputs = digest(run.inputs)
+        return self._cache.find(
+            run.key, lambda result: result.clone is None and result.inputs == inputs and run.may_use(result)
+        )
+
+    def _explain(self, run: _Run) -> str:
+        """Return why no result can be reused."""
+        latest = self._cache.find(run.key, lambda result: result.clone is None and run.may_use(result))
+        latest = latest or self._cache.find(run.key, lambda result: result.clone is None)
+        if latest is None:
+            return _FIRST_RUN
+        paths = name_differences(json.loads((latest.directory / INPUTS).read_text()), run.inputs)
+        return f"it depends on {paths}, which changed" if paths else _OTHER_EDITS
+
+    async def _make_with_retries(self, run: _Run) -> Prepared:
+        older = await asyncio.to_thread(self._cache.find, run.key, run.may_use)
+        for attempt, seconds in enumerate(RETRY_SECONDS, 2):
+            try:
+                return await self._make(replace(run, log=CommandLog(run.log.write)), older)
+            except PrepareFailed as error:
+                if not error.may_be_outage:
+                    raise
+                attempts = f"attempt {attempt} of {len(RETRY_SECONDS) + 1}"
+                await run.log.announce_prepare(f"it failed ({error.cause}); {attempts} in {seconds:.0f} s")
+            await asyncio.sleep(seconds)
+        return await self._make(replace(run, log=CommandLog(run.log.write)), older)
+
+    async def _make(self, run: _Run, older: Prepared | None) -> Prepared:
+        """Run the command on a fresh checkout, with the downloads of an earlier run."""
+        tree = run.tree
+        limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
+        async with sandbox_for(tree, self.policy, limits, run.log) as project:
+            sandbox = project.sandbox
+            clone = FreshClone.new() if run.is_fresh else FreshClone(sandbox.checkout_path, time.time_ns())
+            sandbox.checkout_path = clone.path
+            await sandbox.in_thread(partial(tree.write, cloned_ns=clone.made_ns), sandbox.checkout)
+            if older is not None:
+                await older.install_downloads(sandbox)
+            finder = await sandbox.in_thread(WriteFinder, sandbox.checkout, tree)
+            seconds = await self._execute(run, project)
+            await sandbox.in_thread(sandbox.remove_shared_files)
+            try:
+                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older, seconds, clone)
+            except OSError as error:
+                raise AgentError(
+                    f"the result of {run.command!r} can't be stored: {error.strerror}"
+                ) from error
+
+    async def _execute(self, run: _Run, project: ProjectSandbox) -> float:
+        """Run the command, and return its duration."""
+        forwarding = Forwarding(project.sandbox)
+        try:
+            variables = await forwarding.to_internet(self.policy.refused)
+            outcome = await project.run(run.command, {**run.variables, **variables}, directory=run.directory)
+        finally:
+            await forwarding.close()
+        if outcome.has_passed:
+            return outcome.seconds
+        notes = [f"codeconvoy: {note}" for note in (*self.policy.toolchains.problems, *forwarding.failures)]
+        for note in notes:
+            run.log.note(note)
+        output = "\n".join((outcome.output, *notes))
+        may_be_outage = forwarding.was_used and not outcome.timed_out
+        raise PrepareFailed(run.command, outcome.exit_code, output, may_be_outage)
+
+    def _store(
+        self,
+        run: _Run,
+        root: Path,
+        finder: WriteFinder,
+        older: Prepared | None,
+        seconds: float,
+        clone: FreshClone,
+    ) -> Prepared:
+        changed, written = finder.finish()
+        paths = [
+            *(f"{CHECKOUT}/{path}" for path in written),
+            *(f"{HOME}/{name}" for name in os.listdir(root / HOME)),
+        ]
+        sizes = {path: measure(root / path) for path in paths}
+        if (size := sum(sizes.values())) > self._cache.max_bytes:
+            raise AgentError(
+                f"{run.command!r} has written {size // _MEGABYTE} MB, more than the cache holds. "
+                "Raise CONVOY_PREPARED_MEGABYTES"
+            )
+
+        def write(directory: Path) -> None:
+            store_files(root, sizes, directory, older, finder.begun_ns)
+            (directory / INPUTS).write_text(json.dumps(run.inputs))
+
+        manifest = Manifest(
+            digest(run.inputs),
+            changed,
+            size,
+            has_generated_files=any(os.path.basename(path) != "Cargo.lock" for path in written),
+            workspace=run.workspace,
+            edits=versions(run.tree, run.tree.edited),
+            seconds=seconds,
+            clone=clone if run.is_fresh else None,
+        )
+        return self._cache.add(run.key, manifest, write)
+
+
+def _is_replaced_by(new: Manifest, old: Manifest) -> bool:
+    """Return whether a result is superseded. One that more trees may use than the new one is not."""
+    if (old.clone is None, old.workspace, bool(old.edits)) != (
+        new.clone is None,
+        new.workspace,
+        bool(new.edits),
+    ):
+        return False
+    # Of a run from scratch only the downloads are of use, whatever its inputs were.
+    return old.inputs == new.inputs or new.clone is not None

@@ -1,0 +1,130 @@
+"""Opens the sandbox for a project's files, and runs commands in it: `prepare`, checks, hooks and finders."""
+
+import asyncio
+import shlex
+import time
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.services import Services
+from codeconvoy.workers.checks.runs.causes import find_cause
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
+from codeconvoy.workers.prepared.prepared import Prepared
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio, open_sandbox
+from codeconvoy.workers.sandbox.services.running import SandboxServices
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+MAX_EXCERPT_BYTES = 256 * 1024
+
+
+@dataclass(slots=True)
+class ProjectSandbox:
+    """A sandbox with the services and the log that its commands share."""
+
+    sandbox: Sandbox
+    limits: Limits
+    log: CommandLog = field(default_factory=CommandLog)
+    """Receives the whole output."""
+    read_only: Sequence[str] = ()
+    """The directories of the host that commands may read."""
+    services: SandboxServices = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.services = SandboxServices(self.sandbox, {}, self.log)
+
+    async def start_services(self, services: Services, directory: str = "") -> None:
+        """Start servers in a folder of the checkout. This does not count against a command's time limit.
+
+        Raises:
+            ServiceFailed: one has ended, or was not ready in time.
+        """
+        self.services = SandboxServices(
+            self.sandbox, services, self.log, directory=directory, read_only=self.read_only
+        )
+        await self.services.start()
+
+    async def run(
+        self,
+        command: Sequence[str] | str,
+        environment: Mapping[str, str] | None = None,
+        *,
+        directory: str = "",
+        label: str = "",
+        stdio: Stdio | None = None,
+    ) -> CommandOutcome:
+        """Run a command to its end, or to the time limit.
+
+        Args:
+            command: arguments, or a line for /bin/sh.
+            label: stands for the command in the log.
+            environment, directory, stdio: see `Sandbox.start`.
+
+        Raises:
+            ServiceFailed: the command has failed, and a service has ended.
+            Unavailable: the command could not be started.
+        """
+        argv = ["/bin/sh", "-c", command] if isinstance(command, str) else command
+        label = label or (command if isinstance(command, str) else shlex.join(command))
+        session = await self.sandbox.start(
+            argv,
+            environment,
+            read_only=self.read_only,
+            stderr=asyncio.subprocess.STDOUT,
+            directory=directory,
+            stdio=stdio,
+        )
+        begun, printed = time.monotonic(), CommandLog(self.log.write, MAX_EXCERPT_BYTES)
+        self.log.note(f"$ {label}")
+        last_output = begun
+        async for chunk in session.chunks():
+            printed.write(chunk)
+            last_output = time.monotonic()
+        exit_code, seconds = await session.wait(), time.monotonic() - begun
+        end_note = "[stopped at its time limit]" if session.timed_out else f"[exit status {exit_code}]"
+        self.log.note(end_note)
+        output = printed.content().decode(errors="replace")
+        excerpt = output
+        if session.timed_out:
+            status = CheckOutcome.TIMED_OUT
+            cause = f"stopped after {self.limits.wall_seconds:.3g} s, its time limit"
+            output = f"{output.rstrip()}\n{cause}"
+        elif exit_code:
+            status = CheckOutcome.FAILED
+            cause = await asyncio.to_thread(find_cause, output) or f"exit status {exit_code}"
+        else:
+            status, cause, excerpt = CheckOutcome.PASSED, "", ""
+        if status is not CheckOutcome.PASSED:
+            await self.services.verify()
+        return CommandOutcome(
+            status,
+            end_of(output),
+            cause=cause,
+            exit_code=exit_code,
+            excerpt=excerpt,
+            is_sandboxed=self.sandbox.is_isolated,
+            unset_limits=session.unset_limits,
+            seconds=seconds,
+            last_output_seconds=last_output - begun,
+        )
+
+
+@asynccontextmanager
+async def sandbox_for(
+    tree: SnapshotTree, policy: SandboxPolicy, limits: Limits, log: CommandLog, *results: Prepared | None
+) -> AsyncIterator[ProjectSandbox]:
+    """Open an empty sandbox for a tree, with room for these results of `prepare`.
+
+    Leaving the block kills all of its processes and removes its files.
+
+    Raises:
+        Unavailable: there is no sandbox here.
+    """
+    for result in filter(None, results):
+        limits = result.add_room(limits)
+    async with await open_sandbox(limits, policy.for_project(tree.clone)) as sandbox:
+        yield ProjectSandbox(sandbox, limits, log, tree.shared)

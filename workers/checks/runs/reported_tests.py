@@ -1,0 +1,206 @@
+"""Runs a command that may run tests. Their reports can overrule an exit status of 0."""
+
+import fcntl
+import os
+import re
+import stat
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import takewhile
+from pathlib import Path
+from typing import NamedTuple
+
+from codeconvoy.schemas.errors import InvalidReport
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.globs import is_literal, matches
+from codeconvoy.workers.checks.runs.causes import describe_failed, shorten
+from codeconvoy.workers.checks.runs.junit import JunitReport, combine, parse_report
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
+from codeconvoy.workers.ecosystems.project import JVM_STYLE_REPORT_FILE, REPORT_FILE
+from codeconvoy.workers.sandbox import reporter
+from codeconvoy.workers.sandbox.directory import Directory, set_owner
+from codeconvoy.workers.sandbox.launcher.places import LIBRARY
+from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
+
+MAX_REPORT_BYTES = 1024**2
+"""Limit on the total size of the test reports: about 50,000 runs."""
+_REPORT = "report"
+_ENDED = re.compile(r"ended ([0-9]{1,9}) ([0-9]{1,9})")
+
+
+MAX_BYTES = 256 * 1024**2
+"""The size of all reports of one run."""
+MAX_FILE_BYTES = 64 * 1024**2
+_MAX_LEVELS = 32
+"""Levels of folders that `**` matches."""
+
+
+class JunitFiles:
+    """The files of a checkout that match a glob. No symlink is followed.
+
+    Create it before the command starts. Reports that are committed, or that `prepare` has left, count only
+    if the command writes them again.
+    """
+
+    def __init__(self, checkout: Path, glob: str) -> None:
+        self._checkout, self._glob = checkout, glob
+        self._old = set(self._find())
+
+    def read(self, normalise: Callable[[bytes], bytes] = bytes) -> JunitReport:
+        paths = sorted(path for path, _ in set(self._find()) - self._old)
+        if not paths:
+            return JunitReport(problem=f"it wrote no report {self._glob!r}", is_absent=True)
+        reports, room = list[JunitReport](), MAX_BYTES
+        with Directory(self._checkout) as checkout:
+            for path in paths:
+                content = checkout.read(path, MAX_FILE_BYTES + 1) or b""
+                room -= len(content)
+                if room < 0 or len(content) > MAX_FILE_BYTES:
+                    limits = f"{MAX_FILE_BYTES >> 20} MiB a file, or {MAX_BYTES >> 20} MiB in all"
+                    return JunitReport(problem=f"its reports exceed {limits}, at {path!a}")
+                try:
+                    reports.append(parse_report(normalise(content), path, self._project_of(path)))
+                except InvalidReport as error:
+                    return JunitReport(problem=f"its report {path!a} can't be read: {error}")
+        return combine(reports)
+
+    def _project_of(self, path: str) -> str:
+        """Return the folder of a report that `convoy init` has set up. Others may differ in each run."""
+        folder, name = os.path.split(path)
+        return folder if "**" in self._glob and name in (REPORT_FILE, JVM_STYLE_REPORT_FILE) else ""
+
+    def _find(self) -> Iterator[tuple[str, int]]:
+        """Yield each matching regular file, with the time of its last write."""
+        *folders, _ = self._glob.split("/")
+        fixed = list(takewhile(is_literal, folders))
+        levels = _MAX_LEVELS if "**" in self._glob else len(folders) - len(fixed)
+        with (
+            Directory(self._checkout) as checkout,
+            suppress(OSError),
+            checkout.folder("/".join(fixed)) as top,
+        ):
+            for where, below, names, folder in os.fwalk(dir_fd=top):
+                parts = where.split("/")[1:]
+                if len(parts) == levels:
+                    below.clear()
+                for name in names:
+                    if matches([f"/{self._glob}"], path := "/".join((*fixed, *parts, name))):
+                        status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+                        if stat.S_ISREG(status.st_mode):
+                            yield path, status.st_mtime_ns
+
+
+async def run_tests(
+    project: ProjectSandbox,
+    command: Sequence[str] | str,
+    *,
+    directory: str = "",
+    stdio: Stdio | None = None,
+    junit: str = "",
+    needs_junit: bool = True,
+    needs_tests: bool = False,
+) -> CommandOutcome:
+    """Run a command as `ProjectSandbox.run` does, and add what its tests have reported.
+
+    Args:
+        junit: a glob of the JUnit reports that the command writes, from the top of the checkout.
+        needs_junit: the command fails if it writes none of them.
+        needs_tests: the command fails unless unittest or pytest report a test that has passed.
+    """
+    sandbox = project.sandbox
+    files = await sandbox.in_thread(JunitFiles, sandbox.checkout, junit) if junit else None
+    with _Report(sandbox) as pipe:
+        outcome = await project.run(command, pipe.environment, directory=directory, stdio=stdio)
+        counts = pipe.read()
+    outcome = replace(outcome, tests_passed=counts.passed)
+    if outcome.timed_out:
+        return outcome
+    # The name of a test may hold the path of the checkout.
+    report = await sandbox.in_thread(files.read, sandbox.with_usual_paths) if files else None
+    if report is not None and (needs_junit or not report.is_absent):
+        final_report = report.accepting_retries() if outcome.has_passed else report
+        outcome = replace(outcome, junit=final_report)
+    if outcome.has_passed and (reason := _contradiction(counts, outcome.junit, needs_tests)):
+        await project.services.verify()
+        outcome = overrule(outcome, reason)
+    if outcome.junit is not None and outcome.junit.failed:
+        return replace(outcome, cause=describe_failed(sorted(map(str, outcome.junit.failed))))
+    return outcome
+
+
+def overrule(outcome: CommandOutcome, reason: str) -> CommandOutcome:
+    cause = f"exit status 0, but {reason}"
+    output = end_of(f"{outcome.output}\n{cause}")
+    return replace(
+        outcome,
+        status=CheckOutcome.FAILED,
+        output=output,
+        cause=shorten(cause),
+        exit_code=1,
+        is_overruled=True,
+    )
+
+
+class TestReport(NamedTuple):
+    """Counts of all runs of tests of one command."""
+
+    passed: int = 0
+    failed: int = 0
+    unfinished: bool = False
+    """True if a run began that did not end."""
+
+
+def read_report(text: str) -> TestReport:
+    """Add up the lines `began` and `ended PASSED FAILED`. Others don't count."""
+    lines = text.split("\n")
+    ended = [match for line in lines if (match := _ENDED.fullmatch(line))]
+    passed, failed = (sum(int(match[group]) for match in ended) for group in (1, 2))
+    return TestReport(passed, failed, unfinished=lines.count("began") > len(ended))
+
+
+class _Report:
+    """The pipe that tests are reported to, and the reporter that each Python of the command runs."""
+
+    def __init__(self, sandbox: Sandbox) -> None:
+        library = sandbox.root / LIBRARY
+        sandbox.add_to_library("sitecustomize.py", Path(reporter.__file__).read_bytes())
+        os.mkfifo(library / _REPORT, 0o600)
+        self._pipe = os.open(library / _REPORT, os.O_RDWR | os.O_NONBLOCK)
+        fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, MAX_REPORT_BYTES)
+        # Write-only from now on: what was reported can't be read back, changed or removed.
+        os.chmod(library / _REPORT, 0o200)
+        set_owner(library / _REPORT, sandbox.home.stat())
+        modules = filter(None, (sandbox.library, sandbox.toolchains.variables.get("PYTHONPATH")))
+        self.environment = {
+            "PYTHONPATH": ":".join(modules),
+            reporter.PIPE: f"{sandbox.library}/{_REPORT}",
+        }
+
+    def read(self) -> TestReport:
+        try:
+            return read_report(os.read(self._pipe, MAX_REPORT_BYTES).decode(errors="replace"))
+        except BlockingIOError:  # nothing was written
+            return TestReport()
+
+    def __enter__(self) -> "_Report":
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        os.close(self._pipe)
+
+
+def _contradiction(counts: TestReport, junit: JunitReport | None, needs_tests: bool) -> str:
+    """Return why the reports contradict an exit status of 0; empty if they don't."""
+    if counts.unfinished:
+        return "tests began and did not end"
+    if counts.failed:
+        return f"{counts.failed} tests failed"
+    if junit is not None and junit.problem:
+        return junit.problem
+    if junit is not None and junit.failed:
+        return f"its report lists {min(map(str, junit.failed))!r} as failed"
+    if needs_tests and not counts.passed:
+        return "unittest or pytest reported no test that passed (see docs/design/security.md)"
+    return ""

@@ -1,0 +1,61 @@
+"""Remembers on disk how long a command of a check takes with build caches and without them.
+
+A job's preflight sees only one of the two, and the other may have been measured days ago.
+"""
+
+import logging
+import re
+import secrets
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+
+KEPT_RUNS = 8
+_FILE_NAME = re.compile(r"[0-9a-f]{24}\.(warm|cold)|new\.[0-9a-f]{16}")
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class CommandTimes:
+    """The latest durations of one command in one environment, without `prepare`. All calls block."""
+
+    directory: Path
+    key: str
+    """See `CommandPasses.key`."""
+
+    def read(self, *, has_build_cache: bool) -> float | None:
+        """Return the shortest duration: runs that have shared the cores overstate what one costs."""
+        return min(self._latest(has_build_cache), default=None)
+
+    def record(self, outcome: CommandOutcome) -> None:
+        if outcome.status is not CheckOutcome.PASSED:  # a failure may end a run early
+            return
+        latest = [*self._latest(outcome.has_build_cache), outcome.seconds][-KEPT_RUNS:]
+        new = self.directory / f"new.{secrets.token_hex(8)}"
+        try:
+            self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            new.write_text(" ".join(map(str, latest)))
+            new.replace(self._path(outcome.has_build_cache))
+        except OSError as error:  # it is only measured again
+            logger.warning("the duration of the check was not stored: %s", error)
+
+    def _latest(self, has_build_cache: bool) -> list[float]:
+        try:
+            return [float(word) for word in self._path(has_build_cache).read_text().split()]
+        except (OSError, ValueError):  # absent or damaged
+            return []
+
+    def _path(self, has_build_cache: bool) -> Path:
+        return self.directory / f"{self.key}.{'warm' if has_build_cache else 'cold'}"
+
+
+def remove_timings(directory: Path, before: float) -> None:
+    """Remove the durations that were measured before a Unix time."""
+    for path in directory.glob("*"):
+        with suppress(FileNotFoundError):  # another process has just removed it
+            if _FILE_NAME.fullmatch(path.name) and path.stat().st_mtime < before:
+                path.unlink()

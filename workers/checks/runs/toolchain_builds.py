@@ -1,0 +1,128 @@
+"""Keeps what a toolchain builds of itself, such as Go's standard library. It counts as a download.
+
+The project only names the parts that it needs. They are built in a sandbox without any of its files.
+"""
+
+import asyncio
+import logging
+import posixpath
+import time
+from dataclasses import dataclass, replace
+from functools import partial
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.workers.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.checks.runs.failed_installs import FailedInstalls
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.ecosystem import ToolchainBuild
+from codeconvoy.workers.prepared.cache import PreparedCache
+from codeconvoy.workers.prepared.inputs import digest
+from codeconvoy.workers.prepared.prepared import Manifest, Prepared, measure, store_files
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.launcher.places import HOME
+from codeconvoy.workers.sandbox.limits import FOR_PREPARE
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+TOOLCHAIN_BUILDS = gather(lambda ecosystem: ecosystem.toolchain_builds)
+MAX_AGE_SECONDS = 4 * 24 * 3600
+"""A project comes to need further parts, and Go drops the entries that were not used for five days."""
+_PARTS = ".toolchain-parts"
+_MAX_PARTS_BYTES = 64 * 1024
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class ToolchainBuilds:
+    """Builds each toolchain's parts once for a project, and stores them beside the results of `prepare`."""
+
+    cache: PreparedCache
+    policy: SandboxPolicy
+    failures: FailedInstalls
+
+    async def get(
+        self,
+        build: ToolchainBuild,
+        machine: str,
+        command: str,
+        tree: SnapshotTree,
+        prepared: Prepared | None,
+        log: CommandLog,
+    ) -> Prepared | None:
+        """Return the build for a command; None if the tree does not use the toolchain, or building fails.
+
+        Args:
+            build: the toolchain.
+            machine: a hash of the repository and the worker's tools.
+            command: its options may ask for another variant of the build.
+            tree, prepared: the project, which names the parts.
+            log: receives a line if the toolchain has to build.
+        """
+        folders = await asyncio.to_thread(_project_folders, tree, build.manifest)
+        if not folders:
+            return None
+        options = " ".join(option for option in build.options if option in command.split())
+        key = digest(machine, build.script, options)
+
+        async def find_or_build() -> Prepared | None:
+            if stored := await asyncio.to_thread(self.cache.find, key, _is_recent):
+                return stored
+            parts = await self._list_parts(build, folders, tree, prepared)
+            if not parts:
+                return None
+            log.note(f"[builds {build.title}, which later runs reuse]")
+            return await self._build(build, key, options, parts, tree)
+
+        try:
+            return await self.failures.attempt(key, find_or_build)
+        except AgentError:  # it has been logged, and the command builds the parts itself
+            return None
+
+    async def _list_parts(
+        self, build: ToolchainBuild, folders: list[str], tree: SnapshotTree, prepared: Prepared | None
+    ) -> list[str]:
+        limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
+        script = f'for folder; do (cd "./$folder" && {build.list_parts}); done | sort -u >~/{_PARTS}'
+        async with sandbox_for(tree, self.policy, limits, CommandLog(), prepared) as project:
+            await fill_sandbox(tree, prepared, project.sandbox)
+            await project.run(["/bin/sh", "-c", script, "sh", *folders])
+            return await project.sandbox.in_thread(_read_parts, project.sandbox)
+
+    async def _build(
+        self, build: ToolchainBuild, key: str, options: str, parts: list[str], tree: SnapshotTree
+    ) -> Prepared:
+        async with await open_sandbox(FOR_PREPARE, self.policy.for_project(tree.clone)) as sandbox:
+            argv = ["/bin/sh", "-ec", build.script, "sh", options, *parts]
+            outcome = await ProjectSandbox(sandbox, FOR_PREPARE).run(argv)
+            problem = outcome.cause
+            try:
+                if outcome.has_passed:
+                    return await sandbox.in_thread(self._store, key, build, sandbox)
+            except OSError as error:
+                problem = str(error)
+        logger.warning("%s is not kept, so each run from scratch builds it: %s", build.title, problem)
+        raise AgentError(problem)
+
+    def _store(self, key: str, build: ToolchainBuild, sandbox: Sandbox) -> Prepared:
+        path = f"{HOME}/{build.home_folder}"
+        size = measure(sandbox.root / path)
+        write = partial(store_files, sandbox.root, {path: size}, older=None, begun_ns=0)
+        return self.cache.add(key, Manifest("", (), size, made_ns=time.time_ns()), write)
+
+
+def _project_folders(tree: SnapshotTree, manifest: str) -> list[str]:
+    return [posixpath.dirname(path) for path in tree.files if path.rpartition("/")[2] == manifest]
+
+
+def _is_recent(manifest: Manifest) -> bool:
+    return time.time_ns() - manifest.made_ns < MAX_AGE_SECONDS * 10**9
+
+
+def _read_parts(sandbox: Sandbox) -> list[str]:
+    with Directory(sandbox.home) as home:
+        content = home.read(_PARTS, _MAX_PARTS_BYTES) or b""
+    return content.decode(errors="replace").replace("\0", " ").split()

@@ -1,0 +1,337 @@
+"""Runs tests and checks on fresh copies of snapshots, with the dependencies that their job installs."""
+
+import asyncio
+import math
+import os
+import posixpath
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, nullcontext
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple, Self
+
+import msgspec
+
+from codeconvoy.schemas.errors import AgentError, NoSandbox, ServiceFailed
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.proposals import CommandRun
+from codeconvoy.workers.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.causes import shorten
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.passes import CommandPasses, Reuse
+from codeconvoy.workers.checks.runs.preparation import (
+    Preparations,
+    PrepareCutShort,
+    outcome_of_prepare,
+)
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
+from codeconvoy.workers.checks.runs.reported_tests import run_tests
+from codeconvoy.workers.checks.runs.running import RunningCommands
+from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
+from codeconvoy.workers.prepared.build_caches import WarmStart
+from codeconvoy.workers.prepared.fresh_clone import FreshClone
+from codeconvoy.workers.prepared.inputs import digest
+from codeconvoy.workers.prepared.prepared import Prepared
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
+from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+_SIGNALLED = 128
+_PATHS_SHOWN = 3
+_ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
+
+
+class SharedPrepare:
+    """Runs `prepare` once for all commands of one check. The output goes to the first one's log."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self._result: Prepared | AgentError | None = None
+
+    async def get(self, commands: "SnapshotCommands", tree: SnapshotTree) -> Prepared | None:
+        """Return or raise what `SnapshotCommands.prepare` does."""
+        async with self._lock:
+            if self._result is None:
+                try:
+                    self._result = await commands.prepare(tree)
+                except AgentError as error:
+                    self._result = error
+        if isinstance(self._result, AgentError):
+            raise self._result
+        return self._result
+
+
+class CheckPart(NamedTuple):
+    """Marks a command as a part of the check, whose passes are remembered."""
+
+    name: str
+    """Empty: it is the whole check."""
+    reuse: Reuse
+    prepare: SharedPrepare
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotCommands:
+    """Runs each command in a sandbox of its own, without a network."""
+
+    preparations: Preparations
+    setup: CheckSetup = field(default_factory=CheckSetup)
+    log: CommandLog = field(default_factory=CommandLog)
+    """Receives the whole output of `prepare` and the commands."""
+    take_files: Callable[[Sandbox], Awaitable[None]] | None = None
+    """Reads what a command has written, before its sandbox is removed."""
+    job_id: str = ""
+    is_fresh: bool = False
+    """Commands run as in a fresh clone: `prepare` runs again, and nothing is reused but downloads."""
+    running: RunningCommands = field(default_factory=RunningCommands)
+    max_core_wait: float = math.inf
+    """The seconds after which a command starts although no core is free."""
+    prepare_seconds: float | None = None
+    """The seconds after which `prepare` is cut short, which ends the run like the command's time limit."""
+
+    def with_setup(self, **changes: Any) -> Self:
+        return replace(self, setup=replace(self.setup, **changes))
+
+    async def prepare(self, tree: SnapshotTree) -> Prepared | None:
+        """Run `prepare` on a snapshot, unless its result can be reused. Return None if there is no `prepare`.
+
+        Raises:
+            AgentError: the command has failed.
+        """
+        setup = self.setup
+        if not setup.prepare:
+            return None
+        limit = asyncio.timeout(self.prepare_seconds)
+        try:
+            async with self.running.showing("prepare"), limit:
+                return await self.preparations.get(
+                    setup.prepare,
+                    tree,
+                    directory=setup.directory,
+                    log=self.log,
+                    inputs=setup.prepare_inputs,
+                    fresh=self.is_fresh,
+                )
+        except TimeoutError:
+            if self.prepare_seconds is not None and limit.expired():
+                raise PrepareCutShort(self.prepare_seconds) from None
+            raise
+
+    async def estimate_prepare(self, tree: SnapshotTree) -> float:
+        """Return the seconds that `prepare` took in its latest run; 0 if it need not run on this tree."""
+        setup = self.setup
+        if not setup.prepare:
+            return 0.0
+        estimate = self.preparations.estimate
+        return await asyncio.to_thread(estimate, setup.prepare, tree, setup.directory, setup.prepare_inputs)
+
+    async def run(
+        self,
+        command: str,
+        tree: SnapshotTree,
+        seconds: float,
+        *,
+        tests: bool = False,
+        stdio: Stdio | None = None,
+        arguments: Sequence[str] = (),
+        part: CheckPart | None = None,
+    ) -> CommandOutcome:
+        """Run a line of /bin/sh on a prepared snapshot, beside the services, and read the test report.
+
+        Args:
+            seconds: the time limit of the command, without `prepare` and the wait for a core.
+            tests: the command fails unless unittest or pytest report a test that has passed.
+            stdio: connects the command to the user of `convoy shell`.
+            arguments: the command's `"$@"`. They are appended if it does not use them.
+            part: see `run_check`.
+
+        Raises:
+            AgentError: `prepare` could not run now, and the task may be retried.
+        """
+        name, files = part.name if part else "", _describe_files(tree)
+        result = ending = "was interrupted"
+        with self.log.section(
+            lambda: CommandRun(name=name, files=files, result=result, ending=ending)
+        ) as log:
+            commands = replace(self, log=log)
+            try:
+                if part:
+                    outcome = await commands._check(command, tree, seconds, part)
+                else:
+                    prepared = await commands.prepare(tree)
+                    async with nullcontext() if stdio else self._on_core(command):
+                        outcome = await commands._run(
+                            command, tree, prepared, seconds, tests, stdio, arguments
+                        )
+            except AgentError as error:
+                outcome = outcome_of_prepare(error)
+            except (NoSandbox, ServiceFailed) as error:
+                outcome = CommandOutcome.unavailable(error)
+            result = _describe_result(outcome)
+            ending = _describe_ending(outcome)
+            return outcome
+
+    def passes_of(self, command: str, name: str, tree: SnapshotTree) -> CommandPasses:
+        """Return the remembered passes of a check's command. This blocks."""
+        setup = self.setup
+        machine = self.preparations.key(setup.prepare, tree, setup.directory)
+        key = digest(machine, command, bool(name), setup.check_report, msgspec.to_builtins(setup.services))
+        return CommandPasses(self.preparations.passes, key, tree, self.job_id)
+
+    async def _check(
+        self, command: str, tree: SnapshotTree, seconds: float, part: CheckPart
+    ) -> CommandOutcome:
+        """Run a command of the check, unless an earlier pass may replace the run."""
+        passes = await asyncio.to_thread(self.passes_of, command, part.name, tree)
+        if part.reuse is not Reuse.NONE:
+            installed = None if self.is_fresh else _name_of(await part.prepare.get(self, tree))
+            if passed := await asyncio.to_thread(passes.recall, installed, part.reuse):
+                which = "of this job, without caches," if passed.is_fresh else "of the last hour"
+                note = f"[not run again: a pass {which} was made on the same files]"
+                self.log.note("\n".join(filter(None, (f"$ {command}", passed.output, note))))
+                return passed
+        prepared = await part.prepare.get(self, tree)
+        async with self._on_core(part.name or command):
+            outcome = await self._run(
+                command, tree, prepared, seconds, needs_junit=not part.name, is_check=True
+            )
+        return await asyncio.to_thread(passes.record, outcome, _name_of(prepared))
+
+    @asynccontextmanager
+    async def _on_core(self, label: str) -> AsyncIterator[None]:
+        core = self.preparations.cores.reserve(self._waiting_for_core(), self.max_core_wait)
+        async with core, self.running.showing(label):
+            yield
+
+    @asynccontextmanager
+    async def _waiting_for_core(self) -> AsyncIterator[None]:
+        self.log.note("[waits for a free core: other checks run on all of them]")
+        async with self.running.showing("waits for a free core"):
+            yield
+
+    async def _run(
+        self,
+        command: str,
+        tree: SnapshotTree,
+        prepared: Prepared | None,
+        seconds: float,
+        tests: bool = False,
+        stdio: Stdio | None = None,
+        arguments: Sequence[str] = (),
+        *,
+        needs_junit: bool = True,
+        is_check: bool = False,
+    ) -> CommandOutcome:
+        setup, report, warm = self.setup, self.setup.check_report, None
+        if not self.is_fresh:
+            warm = await self.preparations.warm_start(
+                setup.prepare, tree, prepared, directory=setup.directory
+            )
+            warm.describe(self.log)
+        # A check of edits that has nothing to reuse runs as in a fresh clone, so that its pass counts as one.
+        is_fresh = warm is None or (is_check and warm.files is None and bool(tree.edited))
+        clone = _clone_of(prepared) if is_fresh else None
+        files = await self._with_toolchain_builds(command, tree, prepared, warm)
+        async with self.open(tree, seconds, files, clone=clone) as project:
+            command_line = _with_arguments(command, arguments) if arguments else command
+            report_path = posixpath.normpath(posixpath.join(setup.directory, report)) if report else ""
+            outcome = await run_tests(
+                project,
+                command_line,
+                directory=setup.directory,
+                stdio=stdio,
+                junit=report_path,
+                needs_junit=needs_junit,
+                needs_tests=tests,
+            )
+            if self.take_files is not None:
+                await self.take_files(project.sandbox)
+            if warm is not None and not (stdio or arguments):
+                await warm.keep(command, project.sandbox, outcome.timed_out or outcome.exit_code > _SIGNALLED)
+        has_prepared = prepared is not None and not prepared.is_reused
+        has_build_cache = bool(warm and warm.found)
+        return replace(outcome, is_fresh=is_fresh, has_prepared=has_prepared, has_build_cache=has_build_cache)
+
+    async def _with_toolchain_builds(
+        self, command: str, tree: SnapshotTree, prepared: Prepared | None, warm: WarmStart | None
+    ) -> Prepared | None:
+        """Return all that a command's sandbox gets. A build cache holds the toolchain's own build already."""
+        files = warm.files if warm else prepared
+        cached = {tool.name for tool in warm.found} if warm else set()
+        for build in (build for build in TOOLCHAIN_BUILDS if build.tool not in cached):
+            machine = await asyncio.to_thread(self.preparations.key, "", tree, "")
+            built = await self.preparations.toolchain_builds.get(
+                build, machine, command, tree, prepared, self.log
+            )
+            if built is not None:
+                files = files.with_part(built) if files else built
+        return files
+
+    @asynccontextmanager
+    async def open(
+        self,
+        tree: SnapshotTree,
+        seconds: float,
+        prepared: Prepared | None,
+        tools: Prepared | None = None,
+        clone: FreshClone | None = None,
+    ) -> AsyncIterator[ProjectSandbox]:
+        """Open a sandbox with a snapshot as `prepare` has left it, further `tools`, and the services.
+
+        Raises:
+            Unavailable: there is no sandbox, or a service has failed.
+        """
+        policy, limits = self.preparations.policy, _limits_on(tree, seconds)
+        async with sandbox_for(tree, policy, limits, self.log, prepared, tools) as project:
+            await fill_sandbox(tree, prepared, project.sandbox, clone)
+            if tools is not None:
+                await tools.install(project.sandbox)
+            await project.start_services(self.setup.services, self.setup.directory)
+            yield project
+
+
+def _clone_of(prepared: Prepared | None) -> FreshClone | None:
+    return prepared.manifest.clone if prepared else FreshClone.new()
+
+
+def _name_of(prepared: Prepared | None) -> str:
+    return prepared.directory.name if prepared else ""
+
+
+def _describe_files(tree: SnapshotTree) -> str:
+    snapshot = f"snapshot {tree.number}" if tree.number else "the base commit"
+    paths = first_names([shorten(path) for path in sorted(tree.edited)], _PATHS_SHOWN)
+    return f"{snapshot} with edits of {paths}" if paths else f"{snapshot} without edits"
+
+
+def _describe_result(outcome: CommandOutcome) -> str:
+    if outcome.failed_prerequisite is not None:
+        return "prepare failed" if outcome.has_prepared else "could not run"
+    if outcome.timed_out:
+        return "timed out"
+    return "failed" if outcome.exit_code else "passed"
+
+
+def _describe_ending(outcome: CommandOutcome) -> str:
+    if (result := _describe_result(outcome)) == "failed":
+        return f"failed with exit status {outcome.exit_code}"
+    return "has passed before" if outcome.is_remembered else result
+
+
+def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
+    """Return a shell's argv. The arguments are never part of the text that it parses."""
+    line = command if _ALL_ARGUMENTS.search(command) else f'{command.rstrip()} "$@"'
+    return ["/bin/sh", "-c", line, "sh", *arguments]
+
+
+def _limits_on(tree: SnapshotTree, seconds: float) -> Limits:
+    return replace(
+        FOR_CHECKOUTS,
+        wall_seconds=seconds,
+        cpu_seconds=math.ceil(seconds) * (os.cpu_count() or 1),  # one process may use all of them
+        # The limits are for the files that the command writes, so the checkout is added.
+        disk_bytes=FOR_CHECKOUTS.disk_bytes + tree.size,
+        files=FOR_CHECKOUTS.files + 2 * len(tree.files),
+    )

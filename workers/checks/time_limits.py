@@ -1,0 +1,67 @@
+"""Derives from measured durations which runs are worth their time, and when one is overdue. Pure.
+
+No limit can tell a hang from a test that is meant to be slow. So an overdue run is not a failure: the change
+gets the whole time limit if it still printed output, or if its agent keeps it.
+"""
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+
+ROUND_SECONDS = 4.0
+"""About the time that it takes to return a change from the gate to its agent, in a new checkout."""
+MIN_SHARERS = 3
+"""Most changes pass, so even few agents get no warm run that takes nearly as long as one from scratch."""
+WASTED_RUNS = 2
+"""About the runs from scratch that are saved if a failure is found after a turn, and not by the gate."""
+OVERDUE_FACTOR, MIN_OVERDUE_SECONDS = 3, 120.0
+MIN_SLOWDOWN = 2
+"""Below `OVERDUE_FACTOR`, since the run without a change may itself be a little slower than usual."""
+SILENT_SHARE = 0.25
+"""A run that has printed nothing in this last part of its time seems to hang."""
+PATIENCE_SECONDS = 180.0
+"""The time for which a failure that may be an outage is retried."""
+MIN_PAUSE_SECONDS = 5.0
+MAX_PAUSE_SECONDS = 45.0
+
+
+def time_after_turn(scratch_seconds: float, agents: float) -> float:
+    """Return how long a command may take if it is to run after each turn, and not only at the gate.
+
+    All agents together should spend no more than one failure at the gate would waste.
+    A single agent's failure wastes nobody else's run, and most changes pass.
+    """
+    if agents == 1:
+        return ROUND_SECONDS
+    return max(ROUND_SECONDS, WASTED_RUNS * scratch_seconds / max(MIN_SHARERS, agents))
+
+
+def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
+    """Return whether the gate should search with warm runs, although their passes land nothing."""
+    return ROUND_SECONDS + 2 * warm_seconds <= scratch_seconds
+
+
+def overdue_after(usual_seconds: float) -> float:
+    """Return the time after which a run is stopped, if the check usually takes this long."""
+    return max(MIN_OVERDUE_SECONDS, OVERDUE_FACTOR * usual_seconds)
+
+
+def patience_within(limit_seconds: float) -> float:
+    """Return how long a failure is retried, for a check with this time limit."""
+    return min(PATIENCE_SECONDS, limit_seconds / 2)
+
+
+def pause_after(waited_seconds: float) -> float:
+    """Return the pause before the next try of something that has failed for this long."""
+    return min(MAX_PAUSE_SECONDS, max(MIN_PAUSE_SECONDS, waited_seconds))
+
+
+def is_overdue(stopped: CommandOutcome, without: CommandOutcome) -> bool:
+    """Return whether a run seems to hang, and a later one shows that the machine is not the cause."""
+    has_ended = without.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
+    is_silent = stopped.last_output_seconds < (1 - SILENT_SHARE) * stopped.seconds
+    return has_ended and is_silent and MIN_SLOWDOWN * without.seconds <= stopped.seconds
+
+
+def describe_overdue(stopped: CommandOutcome, without: CommandOutcome) -> str:
+    usual = max(1, round(without.seconds))
+    return f"the check was stopped after {stopped.seconds:.0f} s; without this change it takes {usual} s"

@@ -1,0 +1,60 @@
+"""Reads the files that show whether a proposal weakens tests, and adds the findings to it."""
+
+import asyncio
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.findings import REASON, for_record
+from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.agents.contract import Context
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.weakening.by_diff import EditedFile
+from codeconvoy.workers.weakening.judge import Judgement, judge_files
+from codeconvoy.workers.weakening.silencing import find_silencing, silenced_tests
+
+
+def judge_edits_of(
+    tree: SnapshotTree, edits: Iterable[FileChange], setup: CheckSetup, task: Task | None = None
+) -> Judgement:
+    """Judge some edits of a snapshot. With a campaign's `task`, also find silencing. Reads files."""
+
+    def content(entry: Entry | None) -> bytes | None:
+        return None if entry is None else tree.contents.read(entry.blob)
+
+    def read(path: str) -> bytes | None:
+        return content(tree.files.get(path))
+
+    files = [EditedFile(edit.path, content(edit.before), edit.content) for edit in edits]
+    judgement = judge_files(files, setup.check, setup.directory, read)
+    if task is None or (quota := task.terms.quota) is None:
+        return judgement
+    silenced = find_silencing(files, quota.finder.command, quota.finder.directory, read)
+    silenced += silenced_tests(judgement.tests, task.goal)
+    return Judgement(judgement.tests, [*judgement.check, *silenced], judgement.check_edits)
+
+
+async def judge_answer(context: Context, proposed: Proposed, check: ProjectCheck) -> Proposed:
+    """Add the findings to the proposal of a model or a program, from the files that it was shown."""
+    shown = {file.path: file.content for file in (context.file, *context.others)}
+    files = [EditedFile(edit.path, shown[edit.path], edit.content) for edit in proposed.edits]
+    judgement = await asyncio.to_thread(judge_files, files, check, context.task.directory, shown.get)
+    return with_findings(proposed, judgement, reason_in(proposed.summary))
+
+
+def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Proposed:
+    early = () if proposed.terms.has_failed_check else judgement.digests
+    weakened = for_record(judgement.findings, reason)
+    return replace(proposed, weakened=weakened, reason=reason, early_test_edits=early)
+
+
+def reason_in(message: str) -> str:
+    """Return the marked reason in an agent's message, or else the beginning of the message."""
+    return one_line(message.rpartition(f"{REASON}:")[2].lstrip("*_` "), MAX_QUOTE_CHARS)

@@ -1,0 +1,121 @@
+"""Decides which queued proposals are stacked next, so that a doubtful one holds up nobody. Pure.
+
+Like the runs, this is only in a worker's memory. If it is lost, the waits begin again.
+"""
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from cachetools import LRUCache
+
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.workspace.state import QueueEntry
+from codeconvoy.workers.checks.time_limits import pause_after
+from codeconvoy.workers.gate.evidence import Doubt, Standing
+from codeconvoy.workers.gate.stack import Stacked
+
+MAX_REMEMBERED = 1_000
+
+
+@dataclass(slots=True)
+class _Ticket:
+    """A queued proposal that has been stacked."""
+
+    edits: int
+    """A fingerprint of its edits, which is the same if it comes again unchanged."""
+    since: int
+    """See `Standing.since`."""
+    due: float | None = None
+    """The time of its next try; None if it was never postponed."""
+
+
+def _remember() -> LRUCache[object, float]:
+    return LRUCache(MAX_REMEMBERED)
+
+
+@dataclass(slots=True)
+class Backlog:
+    """The history of one workspace's queue. Times are seconds on one clock."""
+
+    _tickets: dict[int, _Ticket] = field(default_factory=dict)
+    _slow: LRUCache[object, float] = field(default_factory=_remember)
+    """When edits were found slow, by their fingerprint."""
+    _failed_warm: LRUCache[object, float] = field(default_factory=_remember)
+    """When edits were sent back for a warm run, by their fingerprint."""
+    _uninstalled: LRUCache[object, float] = field(default_factory=_remember)
+    """When a job's edits were first postponed because they can't be installed."""
+    _asked: LRUCache[object, float] = field(default_factory=_remember)
+    """When a task was asked about a doubt."""
+    _blocked: dict[str, float] = field(default_factory=dict)
+    """When the red head first held up each job."""
+
+    def choose(self, queue: Sequence[QueueEntry], now: float) -> tuple[QueueEntry, ...]:
+        """Return the proposals for the next stack: the new ones, or else the postponed, or one slow one."""
+        self._tickets = {
+            entry.proposal: ticket for entry in queue if (ticket := self._tickets.get(entry.proposal))
+        }
+        quick = [entry for entry in queue if not self.is_slow(entry)]
+        if new := tuple(entry for entry in quick if self._due(entry) == -math.inf):
+            return new
+        if any(self._due(entry) <= now for entry in quick):
+            return tuple(sorted(quick, key=self._due))
+        return tuple(entry for entry in queue if self._due(entry) <= now)[:1]
+
+    def admit(self, items: Iterable[Stacked], order: int) -> None:
+        """Note the proposals of a stack. `order` is that of the next run."""
+        for item in items:
+            queued = item.record.payload
+            assert isinstance(queued, Proposed), "only proposals are queued"
+            edits = hash(frozenset((edit.path, edit.result) for edit in queued.edits))
+            self._tickets.setdefault(item.entry.proposal, _Ticket(edits, order))
+
+    def is_slow(self, entry: QueueEntry) -> bool:
+        """Return whether a run with exactly these edits was cut short, so that they get the whole limit."""
+        ticket = self._tickets.get(entry.proposal)
+        return ticket is not None and ticket.edits in self._slow
+
+    def has_failed_warm(self, entry: QueueEntry) -> bool:
+        return self._tickets[entry.proposal].edits in self._failed_warm
+
+    def standing_of(self, item: Stacked, now: float, patience: float) -> Standing:
+        entry = item.entry
+        ticket = self._tickets[entry.proposal]
+        waits = {Doubt.INSTALL: self._uninstalled.get((entry.job_id, ticket.edits), now)}
+        if ticket.due is not None:  # so every proposal that came later has had its try
+            waits[Doubt.HEAD] = self._blocked.get(entry.job_id, now)
+        has_agent = not item.proposed.terms.may_be_slow or (entry.task_id, Doubt.SLOW) in self._asked
+        return Standing(
+            since=ticket.since,
+            expired={doubt for doubt, begun in waits.items() if now - begun >= patience},
+            free={doubt for doubt in Doubt if has_agent and (entry.task_id, doubt) not in self._asked},
+            has_agent=has_agent,
+            is_slow=self.is_slow(entry),
+        )
+
+    def postpone(self, entry: QueueEntry, doubt: Doubt, now: float, order: int) -> None:
+        ticket = self._tickets[entry.proposal]
+        ticket.since = order
+        if doubt is Doubt.SLOW:
+            self._slow[ticket.edits] = now
+        elif doubt is Doubt.HEAD:
+            ticket.due = now + pause_after(now - self._blocked.setdefault(entry.job_id, now))
+        else:
+            begun = self._uninstalled.setdefault((entry.job_id, ticket.edits), now)
+            ticket.due = now + pause_after(now - begun)
+
+    def note_question(self, entry: QueueEntry, doubt: Doubt, now: float) -> None:
+        """Note that a proposal is sent back in spite of a doubt."""
+        self._asked[entry.task_id, doubt] = now
+        if doubt is Doubt.SLOW:
+            self._slow[self._tickets[entry.proposal].edits] = now
+        elif doubt is Doubt.CACHE:
+            self._failed_warm[self._tickets[entry.proposal].edits] = now
+
+    def unblock(self) -> None:
+        """Note that the head has passed, or a change has landed."""
+        self._blocked.clear()
+
+    def _due(self, entry: QueueEntry) -> float:
+        ticket = self._tickets.get(entry.proposal)
+        return -math.inf if ticket is None or ticket.due is None else ticket.due

@@ -1,0 +1,161 @@
+"""What the gate knows of a stack: the runs of the check on each prefix, and how they compare. Pure.
+
+Queued proposals are stacked on the head. Prefix n is the head with the first n of them, so prefix 0 is the
+head, and prefix 1 is the first proposal alone.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from itertools import takewhile
+
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.gate.regressions import Regressions, find_regressions
+
+FAILURES = 2
+"""Failed runs before a head is red or a proposal is blamed."""
+FLAKY_FAILURES = 4
+"""The same, once the check has been flaky."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class CheckRun(CommandOutcome):
+    """An outcome of the check, with its place in the search. `junit` is None unless it lists a test."""
+
+    tests: tuple[str, ...] = ()
+    """The tests to which the run was limited; empty: it was the whole check."""
+    is_warm: bool = False
+    """The run was the whole check with caches, although the job wants verdicts from scratch."""
+    is_cut_short: bool = False
+    """The run was stopped before the gate's time limit, because it took far longer than the others."""
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    """The argument of `recheck` for each failed test; empty if the test can't be named."""
+    order: int = 0
+    """A run with a higher number has begun after this one had ended. 0: it is a pass from memory."""
+    was_alone: bool = False
+    """It had one proposal on the head of that time."""
+
+    @property
+    def failed_tests(self) -> frozenset[str]:
+        return frozenset(map(str, self.junit.failed if self.junit else ()))
+
+    @property
+    def is_verdict(self) -> bool:
+        """Whether the run may land or blame a change. The others only guide the search."""
+        return not (self.tests or self.is_warm)
+
+
+class Doubt(Enum):
+    """A reason why a failure may not be the fault of a change."""
+
+    HEAD = auto()
+    """The head fails too."""
+    INSTALL = auto()
+    """`prepare` or a service fails, perhaps in an outage."""
+    SLOW = auto()
+    """The run was cut short, and might still have passed."""
+    CACHE = auto()
+    """The run has used caches."""
+
+
+@dataclass(frozen=True, slots=True)
+class Standing:
+    """What has happened to a proposal at the gate."""
+
+    since: int = 0
+    """The order of the first run after it was queued, or postponed."""
+    expired: Collection[Doubt] = ()
+    """The doubts for which it has waited long enough."""
+    free: Collection[Doubt] = ()
+    """The doubts about which its agent may still be asked for free. Empty if its author is a person."""
+    has_agent: bool = True
+    is_slow: bool = False
+    """A run with the same edits was cut short, perhaps on an older head."""
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """All that the search knows of a stack."""
+
+    runs: Sequence[Sequence[CheckRun]]
+    """The runs on each prefix, from the head to the whole stack."""
+    first: Standing = Standing()
+    width: int = 1
+    """The number of runs that may start together."""
+    is_flaky: bool = False
+    """The check has passed and failed on one tree before."""
+    was_green: bool = False
+    """A snapshot of the workspace has passed."""
+    has_head_passed: bool = False
+    """That snapshot is the head, so it fails only for an outside reason."""
+    is_half_landed: bool = False
+    """The head is inside a batch, so it may be red only because the rest of that batch is missing."""
+    can_recheck: bool = False
+    prefers_warm: bool = False
+    """A run with caches is much cheaper than a verdict, and the job still trusts them."""
+    needs_check: bool = False
+    """The first proposal has a merge that must never land unchecked."""
+    deleted: Mapping[int, Collection[str]] = field(default_factory=dict)
+    """The paths that each prefix deletes."""
+
+    @property
+    def prefixes(self) -> range:
+        """The prefixes that could land."""
+        return range(1, len(self.runs))
+
+    @property
+    def head(self) -> CheckRun:
+        """The latest verdict on the head."""
+        return self.verdicts(0)[-1]
+
+    @property
+    def is_green(self) -> bool | None:
+        return judge_head(self.verdicts(0), is_flaky=self.is_flaky)
+
+    @property
+    def has_red_report(self) -> bool:
+        """Whether the head's failed tests are known. An outage of all tests would excuse anything."""
+        head = self.head
+        if head.junit is None or not head.junit.failed:
+            return False
+        had_passing_tests = any(run.junit and run.junit.passed for run in self.verdicts(0))
+        is_outage = self.has_head_passed or (self.was_green and had_passing_tests)
+        return bool(head.junit.passed) or not is_outage
+
+    def runs_on(self, prefix: int) -> list[CheckRun]:
+        """Return the runs that count. If the head has recovered, earlier ones may have had its trouble."""
+        head = [run for run in self.runs[0] if run.is_verdict]
+        if prefix == 0 or not head or not head[-1].has_passed:
+            return list(self.runs[prefix])
+        trouble = max((run.order for run in head if not run.has_passed), default=-1)
+        return [run for run in self.runs[prefix] if run.has_passed or run.order > trouble]
+
+    def verdicts(self, prefix: int) -> list[CheckRun]:
+        return [run for run in self.runs_on(prefix) if run.is_verdict]
+
+    def is_due(self, prefix: int) -> bool:
+        """Return whether a prefix has no verdict since the first proposal was queued, or postponed."""
+        return not any(run.order >= self.first.since for run in self.verdicts(prefix))
+
+    def regressions(self, prefix: int, run: CheckRun) -> Regressions:
+        """Return the tests that are worse in a run on a prefix than on the head."""
+        if run.junit is not None:
+            deleted = self.deleted.get(prefix, ())
+            on_head = None if self.head.has_passed else self.head.junit
+            # In a stack, one's repair would excuse another's new failure. So would the end of an outage.
+            may_reveal = prefix == 1 and not self.was_green
+            return find_regressions(on_head, run.junit, deleted, may_reveal=may_reveal)
+        return Regressions()
+
+
+def latest_failures(runs: Sequence[CheckRun]) -> list[CheckRun]:
+    return list(takewhile(lambda run: not run.has_passed, reversed(runs)))[::-1]
+
+
+def judge_head(verdicts: Sequence[CheckRun], *, is_flaky: bool) -> bool | None:
+    """Return whether the head is green; None if that takes another run. A pass overrules earlier failures."""
+    if verdicts and verdicts[-1].has_passed:
+        return True
+    if len(latest_failures(verdicts)) < (FLAKY_FAILURES if is_flaky else FAILURES):
+        return None
+    return False

@@ -1,0 +1,440 @@
+"""The gate's worker. Each step stacks the queue on the head, and searches until it can land or reject.
+
+It decides nothing by itself: the workspace's fold ignores its records if the head or the queue has moved. So
+it may die at any moment, and two of them may serve one workspace.
+"""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from cachetools import LRUCache
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import TornState, Unavailable
+from codeconvoy.schemas.gate_records import (
+    RED_HEAD,
+    Basis,
+    CacheMisled,
+    CheckOutcome,
+    GateSettings,
+    HeadChecked,
+)
+from codeconvoy.schemas.job.branch.gate import gate_task, tasks_on_the_way
+from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork, Task
+from codeconvoy.schemas.workspace.gate import after_check
+from codeconvoy.schemas.workspace.state import QueueEntry
+from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.time_limits import is_much_cheaper, patience_within, pause_after
+from codeconvoy.workers.gate.checker import CheckRequest
+from codeconvoy.workers.gate.evidence import (
+    CheckRun,
+    Doubt,
+    Evidence,
+    judge_head,
+    latest_failures,
+)
+from codeconvoy.workers.gate.inspection import Inspection
+from codeconvoy.workers.gate.memory import CheckMemory
+from codeconvoy.workers.gate.quotas import QuotaRule
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.gate.rejections import rejection_of
+from codeconvoy.workers.gate.search import LandBatch, Postpone, RunChecks, SendBack, next_move
+from codeconvoy.workers.gate.stack import Stack
+from codeconvoy.workers.gate.stacking import stack_queue
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, WorkspaceView
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
+
+MAX_REMEMBERED = 64
+"""The number of workspaces whose runs a worker remembers."""
+WAIT_FOR_OTHERS = 0.2
+"""A change waits this share of a check's duration for working agents, whose changes could join its run."""
+MAX_WAIT_SECONDS = 15.0
+MAX_WAIT_RUNS = 2
+"""The longest wait, in runs, for the last changes of a job while they are checked after their turns."""
+_WAITS_FOR = {
+    Doubt.HEAD: f"it waits, because {RED_HEAD}",
+    Doubt.INSTALL: "it is tried again for some minutes, because of a failure that may be an outage",
+    Doubt.SLOW: "it makes the check slower, so it is checked after the others",
+}
+
+
+class Gate:
+    """Serves the gates of the workspaces that are assigned to one runner."""
+
+    def __init__(
+        self,
+        files: FileReader,
+        records: Records,
+        checks: RecordedChecks,
+        width: int = 1,
+        snapshots: Snapshots | None = None,
+        quotas: QuotaRule | None = None,
+        jobs: Jobs | None = None,
+        are_checking: Callable[[Sequence[str]], Awaitable[bool]] | None = None,
+    ) -> None:
+        """`width` checks run at once for one workspace. Only with `snapshots` are weakened tests found.
+
+        Only with `jobs` does the gate wait for further proposals that are on their way. `are_checking`
+        returns whether all of some tasks run the check after a turn.
+        """
+        self._jobs = jobs
+        self._are_checking = are_checking
+        self._snapshots, self._quotas = snapshots, quotas
+        self._files, self._records, self._checks, self._width = files, records, checks, width
+        self._workspaces, self._writer = files.workspaces, checks.writer
+        self._memories = LRUCache[str, CheckMemory](MAX_REMEMBERED)
+        """The remembered runs of each workspace's check."""
+
+    async def serve(self, workspace: str, proposal: int) -> None:
+        """Run steps until the proposal at this offset has left the queue.
+
+        Raises:
+            Unavailable: no check can run now.
+        """
+        before = None
+        while True:
+            await self._workspaces.catch_up(workspace)
+            head = await self._workspaces.view(workspace)
+            if head is None or all(entry.proposal != proposal for entry in head.gate.queue):
+                return
+            memory = self._memory_of(head)
+            chosen = memory.backlog.choose(head.gate.queue, _now())
+            if not chosen or await self._expects_more(chosen, memory):
+                await asyncio.sleep(LOOK_SECONDS / 2)
+                continue
+            state = (head.base, head.changes, chosen, memory.moves)
+            if state == before:
+                raise Unavailable("gate", "its last step had no effect on the queue", "It is retried")
+            before = state
+            await self._step(head, chosen, memory)
+
+    async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
+        """Return whether a short wait may save a run."""
+        now = self._writer.now()
+        waited = abs(now - chosen[0].since) / 1000  # the author's clock may be ahead
+        if waited >= MAX_WAIT_RUNS * memory.latest or len(chosen) >= memory.batch_size:
+            return False
+        working = await self._working_tasks(chosen[0].job_id)
+        if working and self._are_checking and await self._are_checking(working):
+            memory.last_expected = now
+        waited_in_vain = min(waited, (now - memory.last_expected) / 1000)
+        patience = min(WAIT_FOR_OTHERS * memory.latest, MAX_WAIT_SECONDS)
+        may_get_more = working is None or len(working) > 0
+        return may_get_more and waited_in_vain < patience
+
+    async def _working_tasks(self, job_id: str) -> list[str] | None:
+        """Return the tasks whose changes have yet to come; None if the job is too busy to be read."""
+        try:
+            job = await self._jobs.job(job_id) if self._jobs and job_id else None
+        except TornState:
+            return None
+        return tasks_on_the_way(job) if job else []
+
+    async def check_head(
+        self, head: WorkspaceView, task: Task, work: CheckWork, log: CommandLog | None = None
+    ) -> Checked:
+        """Run a job's last check, unless its changes have passed the gate in the way that it asks for."""
+        green, clock = head.gate.green, asyncio.get_running_loop().time
+        is_enough = work.has_changes and (head.gate.fresh == green or not work.is_fresh)
+        if green is not None and green >= task.after and head.gate.is_green_at(green) and is_enough:
+            if log is not None:
+                log.note(f"[not run again: snapshot {green} has passed the gate]")
+            return Checked(
+                snapshot=green, passed=True, executed=True, exit_code=0, detail="It has passed the gate."
+            )
+        seconds = task.deadline_seconds * 2 / 3
+        runs: list[CheckRun] = []
+        stack, ends, took = Stack.on(self._workspaces, head), clock() + seconds, 0.0
+        began = clock()
+        while clock() + took < ends:
+            waited = clock() - began
+            if runs and runs[-1].may_be_outage and waited < patience_within(seconds):
+                await asyncio.sleep(min(pause_after(waited), (ends - clock()) / 2))
+            elif judge_head(runs, is_flaky=head.gate.flaky > 0) is not None:
+                break
+            begun = clock()
+            reuse = Reuse.SAME_TREE if not runs and head.gate.red is None else Reuse.NONE
+            limit = min(_settings(head).seconds, ends - begun)
+            request = CheckRequest(
+                stack, 0, limit, log=log, reuse=reuse, is_fresh=work.is_fresh, job_id=task.job_id
+            )
+            request = replace(request, max_core_wait=task.deadline_seconds / WAIT_SHARE)
+            runs.append(await self._checks.run(request, self._step_id(head), runs))
+            took = clock() - begun
+        last = runs[-1]
+        await self._record_head(head, last)
+        return Checked(
+            snapshot=head.changes,
+            passed=last.has_passed,
+            executed=last.has_verdict,
+            exit_code=last.exit_code,
+            detail=last.output,
+            reason=last.cause,
+            is_remembered=last.is_remembered,
+        )
+
+    async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
+        """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
+        self._memory_of(head).measure_preflight(checked)
+        clean = self._checks.clean
+        status = CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
+        run = CheckRun(status, clean(checked.detail), cause=clean(checked.cause))
+        await self._record_head(head, run)
+
+    async def _record_head(self, head: WorkspaceView, run: CheckRun) -> None:
+        gate, is_fresh = head.gate, run.is_fresh and run.has_passed
+        is_known = gate.is_green_at(head.changes) if run.has_passed else gate.red == head.changes
+        if not is_known or (is_fresh and gate.fresh != head.changes):
+            output = "" if run.has_passed else run.output
+            checked = HeadChecked(
+                head=head.changes, passed=run.has_passed, output=output, is_fresh=is_fresh, cause=run.cause
+            )
+            await self._checks.write(head.name, checked)
+
+    async def _step(self, head: WorkspaceView, chosen: Sequence[QueueEntry], memory: CheckMemory) -> None:
+        if memory.slowest is None:
+            await self._recall_durations(head, chosen[0].job_id, memory)
+        limit = max(memory.batch_size, self._width)
+        stack, conflicting = await stack_queue(self._files, self._records, head, limit, chosen)
+        await self._write(conflicting)
+        stack = await self._within_quotas(stack)
+        if not stack.items:
+            return
+        await self._move_to(stack, memory)
+        if len(chosen) > 1 and any(memory.backlog.is_slow(item.entry) for item in stack.items):
+            return  # a slow change has come again, and the next step leaves it for later
+        await self._search(stack, memory)
+
+    async def _recall_durations(self, head: WorkspaceView, job_id: str, memory: CheckMemory) -> None:
+        """Take over what another runner has measured, or a hanging change would get the whole time limit."""
+        with suppress(TornState):  # the job is busy
+            job = await self._jobs.job(job_id) if self._jobs and job_id else None
+            checked = preflight_of(job) if job else None
+            if checked and (checked.passed or checked.is_red):
+                memory.measure_preflight(checked)
+        if head.gate.usual_seconds > memory.latest:
+            memory.measure(head.gate.usual_seconds)
+
+    async def _search(self, stack: Stack, memory: CheckMemory) -> None:
+        """Make the policy's moves, until one changes the queue or its order."""
+        head = stack.head
+        while True:
+            evidence = await self._evidence(stack, head, memory)
+            is_green = evidence.is_green
+            if is_green is not None:
+                await self._record_head(head, evidence.head)
+                gate = after_check(
+                    head.gate, head.changes, has_passed=is_green, is_fresh=evidence.head.is_fresh
+                )
+                head = replace(head, gate=gate)
+            if is_green:
+                memory.backlog.unblock()
+            match next_move(evidence):
+                case LandBatch(size=size, basis=basis):
+                    # The finder has seen the whole stack, but perhaps not this part of it.
+                    stack = await self._within_quotas(stack, size)
+                    if len(stack.items) >= size:
+                        await self._land(stack, memory, size, basis)
+                        memory.note_landing(size)
+                        return
+                    if not stack.items:
+                        return
+                case Postpone() as move:
+                    await self._postpone(stack, memory, move)
+                    return
+                case SendBack() as move:
+                    await self._send_back(stack, memory, move, evidence)
+                    return
+                case RunChecks() as move:
+                    if not await self._run_while_current(stack, memory, move):
+                        return
+
+    async def _within_quotas(self, stack: Stack, size: int | None = None) -> Stack:
+        """Cut a stack off before a campaign's change, among the first `size`, that misses its quota."""
+        if self._quotas is None:
+            return stack
+        items = stack.items[:size]
+        passed, returned = await self._quotas.screen(replace(stack, items=items))
+        if returned is not None and not passed:
+            await self._write([returned])
+        return stack if passed == len(items) else replace(stack, items=items[:passed])
+
+    async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
+        """Land a batch, unless a proposal has to go back first because it weakens tests."""
+        is_fresh = any(run.has_passed and run.is_fresh and run.is_verdict for run in memory.runs_on(size))
+        stack = replace(stack, is_fresh=is_fresh)
+        if basis is Basis.PASSED:
+            await self._note_wrong_caches(stack, memory, size)
+        records, is_current = stack.batch(size, basis), partial(self._is_current, stack, size)
+        if self._snapshots is not None:
+            inspection = Inspection(self._snapshots, self._checks, stack, memory, self._step_id(stack.head))
+            records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
+        if await is_current():
+            await self._write(records)
+
+    async def _note_wrong_caches(self, stack: Stack, memory: CheckMemory, size: int) -> None:
+        """Record the jobs whose changes have failed a warm run, and have now passed as they were."""
+        entries = [item.entry for item in stack.items[:size]]
+        has_failed = any(run.is_warm and run.status is CheckOutcome.FAILED for run in memory.runs_on(size))
+        misled = {entry.job_id for entry in entries if has_failed or memory.backlog.has_failed_warm(entry)}
+        for job_id in sorted(misled.difference(stack.head.gate.misled_jobs)):
+            await self._checks.write(stack.head.name, CacheMisled(job_id=job_id))
+
+    def _memory_of(self, head: WorkspaceView) -> CheckMemory:
+        memory = self._memories.get(head.name)
+        if memory is None or memory.base != head.base or memory.head > head.changes:
+            memory = CheckMemory(head.base, head.changes)
+            self._memories[head.name] = memory
+        return memory
+
+    async def _move_to(self, stack: Stack, memory: CheckMemory) -> None:
+        head = stack.head
+        landed = await self._workspaces.changes(head.name, memory.head, head.changes)
+        if memory.head + len(landed) != head.changes:
+            self._memories.pop(head.name, None)
+            raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
+        memory.move_to(stack, landed)
+
+    async def _evidence(self, stack: Stack, head: WorkspaceView, memory: CheckMemory) -> Evidence:
+        gate = head.gate
+        first = stack.items[0]
+        standing = memory.backlog.standing_of(first, _now(), patience_within(_settings(head).seconds))
+        # One of the working agents may be about to repair the head.
+        if Doubt.HEAD in standing.expired and await self._working_tasks(first.entry.job_id) != []:
+            standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
+        may_be_warm = _settings(head).fresh_check and first.entry.job_id not in gate.misled_jobs
+        if not may_be_warm:
+            standing = replace(standing, free=set(standing.free) - {Doubt.CACHE})
+        return Evidence(
+            runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
+            first=standing,
+            width=self._width,
+            is_flaky=gate.flaky > 0,
+            was_green=gate.green is not None,
+            has_head_passed=gate.green == head.changes,
+            is_half_landed=gate.turn is not None and gate.turn.head == head.changes,
+            can_recheck=bool(_settings(head).recheck),
+            prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),
+            needs_check=first.proposed.needs_check,
+            deleted={
+                prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
+                for prefix in range(1, len(stack.items) + 1)
+            },
+        )
+
+    async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:
+        """Run checks side by side. Stop them and return False if their proposals can't land, or must wait."""
+        step = self._step_id(stack.head)
+        settings = _settings(stack.head)
+        first = stack.items[0].entry
+        is_slow = memory.backlog.is_slow(first)
+        memory.moves += 1
+        order = memory.moves
+        # The runs for blame may differ only in the change: if one has installed, all do.
+        failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
+        needs_fresh = settings.fresh_check or any(run.has_prepared for run in failures)
+
+        async def run(prefix: int) -> None:
+            begun = _now()
+            seconds = memory.time_limit(prefix, settings.seconds, is_slow=is_slow)
+            is_shortened = seconds < settings.seconds
+            prepare_seconds = seconds if is_shortened else None
+            reuse = Reuse.SAME_TREE if prefix else Reuse.NONE  # a control run is never from memory
+            request = CheckRequest(
+                stack,
+                prefix,
+                seconds,
+                move.tests,
+                arguments=move.arguments,
+                reuse=reuse,
+                is_fresh=needs_fresh and not (move.tests or move.is_warm),
+                is_warm=move.is_warm,
+                job_id=first.job_id,
+                prepare_seconds=prepare_seconds,
+            )
+            ended = await self._checks.run(request, step, memory.runs_on(prefix))
+            if move.is_warm and not ended.is_warm:  # there is nothing to reuse
+                memory.warm = math.inf
+            is_cut_short = ended.timed_out and is_shortened
+            # Once this prefix is the head, an older pass must not count as a run after the failure.
+            place = 0 if ended.has_passed and ended.has_older_pass else order
+            ended = replace(ended, is_cut_short=is_cut_short, order=place, was_alone=prefix == 1)
+            memory.add(prefix, ended, _now() - begun)
+
+        async def run_all() -> bool:
+            # If one can't run, the others still end: their results are remembered for the next try.
+            for error in await asyncio.gather(*map(run, move.prefixes), return_exceptions=True):
+                if error is not None:
+                    raise error
+            return True
+
+        async def is_wanted() -> bool:
+            now = await self._workspaces.view(stack.head.name) if is_slow else None
+            if now is not None and memory.backlog.choose(now.gate.queue, _now()) != (first,):
+                return False
+            return await self._is_current(stack, max(1, *move.prefixes))
+
+        return bool(await run_while(is_wanted, run_all(), math.inf))
+
+    async def _is_current(self, stack: Stack, size: int) -> bool:
+        """Return whether the first proposals of a stack are still queued, on the same head."""
+        now = await self._workspaces.view(stack.head.name)
+        if now is None or (now.base, now.changes) != (stack.head.base, stack.head.changes):
+            return False
+        return all(item.entry in now.gate.queue for item in stack.items[:size])
+
+    async def _postpone(self, stack: Stack, memory: CheckMemory, move: Postpone) -> None:
+        entry = stack.items[0].entry
+        memory.moves += 1
+        memory.backlog.postpone(entry, move.doubt, _now(), memory.moves + 1)
+        queued = Queued(task_id=entry.task_id, round=entry.round, proposal=entry.proposal)
+        task = gate_task(stack.head.name, entry.job_id, queued)
+        await self._writer.report_delay(task, f"{_WAITS_FOR[move.doubt]}: {move.run.cause}")
+
+    async def _send_back(self, stack: Stack, memory: CheckMemory, move: SendBack, evidence: Evidence) -> None:
+        head = stack.head
+        entry = stack.items[0].entry
+        failed = rejection_of(move, evidence, head.changes, entry.proposal, self._checks.clean)
+        await self._writer.append(
+            self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
+        )
+        memory.note_rejection()
+        if move.doubt is not None:
+            memory.backlog.note_question(entry, move.doubt, _now())
+
+    async def _write(self, records: Sequence[ProposalRecord]) -> None:
+        """Write records in this worker's name, and together, so that a batch is seldom interrupted."""
+        own = [
+            self._writer.of_round(
+                record.workspace, record.job_id, record.task_id, record.round, record.payload
+            )
+            for record in records
+        ]
+        for record in own:
+            await self._workspaces.cache_contents(record)
+        if own:
+            await self._writer.append_all(own)
+
+    def _step_id(self, head: WorkspaceView) -> str:
+        return ids.derived("step", head.name, head.changes, self._writer.source, self._writer.now())
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def _settings(head: WorkspaceView) -> GateSettings:
+    assert head.base.gate is not None, "the workspace has a gate"
+    return head.base.gate

@@ -1,0 +1,219 @@
+"""Finds out which proposals of a batch weaken tests or the check, just before the batch lands.
+
+The batch is judged as a whole, by the reports of its run and of the head's. Only if existing tests were
+edited, their old versions run on the new code. If that shows something, shorter prefixes find the author.
+"""
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
+from codeconvoy.schemas.gate_records import Basis, GateSettings
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed
+from codeconvoy.schemas.workspace.protection import must_explain
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.causes import find_failed_tests
+from codeconvoy.workers.checks.runs.junit import JunitReport
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.weakening import judge_edits_of
+from codeconvoy.workers.gate.checker import CheckRequest, with_prefix
+from codeconvoy.workers.gate.evidence import CheckRun
+from codeconvoy.workers.gate.memory import CheckMemory
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.gate.stack import Stack, Stacked
+from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.weakening import by_runs
+from codeconvoy.workers.weakening.by_diff import TestDiff
+from codeconvoy.workers.weakening.by_runs import RunResult
+from codeconvoy.workers.weakening.judge import Judgement
+
+
+@dataclass(slots=True)
+class Inspection:
+    """The judgement of one batch."""
+
+    snapshots: Snapshots
+    checks: RecordedChecks
+    stack: Stack
+    memory: CheckMemory
+    step: str
+    _results: dict[int, RunResult] = field(default_factory=dict)
+    _found: dict[int, Collection[CheckFinding]] = field(default_factory=dict)
+    """The findings of each prefix."""
+
+    async def records(self, size: int, basis: Basis) -> list[ProposalRecord]:
+        """Return the records that land the batch with its findings, or else those that return proposals.
+
+        Raises:
+            Unavailable: no check can run now.
+        """
+        head = await self.snapshots.read(self.stack.head.name, self.stack.head.changes)
+        items = [
+            item._replace(proposed=await self._judge(head, position, size, basis))
+            for position, item in enumerate(self.stack.items[:size], 1)
+        ]
+        returned = (_returned(item, is_first=item is items[0]) for item in items)
+        return list(filter(None, returned)) or replace(self.stack, items=tuple(items)).batch(size, basis)
+
+    @property
+    def _settings(self) -> GateSettings:
+        assert self.stack.head.base.gate is not None, "only a workspace with a gate has a stack"
+        return self.stack.head.base.gate
+
+    async def _judge(self, head: SnapshotTree, position: int, size: int, basis: Basis) -> Proposed:
+        proposed, own = (
+            self.stack.items[position - 1].proposed,
+            await self._diff(head, position - 1, position),
+        )
+        changed = list[CheckFinding]()
+        if basis is Basis.UNCHECKED:  # a later change may fix the rest, and the job would then succeed
+            outputs = (text for run in self.memory.runs_on(0) for text in (run.output, run.cause))
+            failures = [test for output in outputs for test in find_failed_tests(output) or [output]]
+            rewritten = by_runs.failing_among(own.tests.edited, failures)
+            findings = own.findings + [
+                CheckFinding(kind=FindingKind.REWRITTEN, name=name) for name in rewritten
+            ]
+            evades = bool(by_runs.failing_among((test for test, _ in own.tests.weakened), failures))
+        else:
+            after = await self._result(size)
+            own = replace(own, tests=await self._without_idle_skips(own.tests, size))
+            findings = own.findings + [
+                finding
+                for finding in await self._by_runs(head, size)
+                if await self._author(head, finding, size) == position
+            ]
+            early_edits = proposed.early_test_edits if proposed.terms.has_failed_check else own.tests.edits
+            early = set(early_edits)
+            late = [test for digest, test in own.tests.edits.items() if digest not in early]
+            findings, changed = by_runs.split_changed(findings, late, has_report=bool(after.listed))
+            evades = bool(findings) and by_runs.evades_failure(
+                own.tests, findings, await self._result(0), after
+            )
+        terms = msgspec.structs.replace(
+            proposed.terms, has_failed_check=proposed.terms.has_failed_check or evades
+        )
+        silenced = tuple(
+            finding for finding in proposed.weakened if finding.silences
+        )  # found before it was proposed
+        weakened = self._for_record(findings, proposed.reason) + silenced
+        tests = tuple(finding.name for finding in self._for_record(changed, ""))
+        return msgspec.structs.replace(proposed, weakened=weakened, changed_tests=tests, terms=terms)
+
+    def _for_record(self, findings: Collection[CheckFinding], reason: str) -> tuple[CheckFinding, ...]:
+        named = (
+            msgspec.structs.replace(finding, name=self.checks.redact(finding.name)) for finding in findings
+        )
+        return for_record(named, reason)
+
+    async def _without_idle_skips(self, diff: TestDiff, prefix: int) -> TestDiff:
+        if not self._settings.check_report:
+            return diff
+        before, after = await self._result(0), await self._result(prefix)
+        return await asyncio.to_thread(by_runs.without_idle_skips, diff, before, after)
+
+    async def _author(self, head: SnapshotTree, finding: CheckFinding, size: int) -> int:
+        """Return the position of the proposal with which a finding of the whole batch appears."""
+        without, with_it = 0, size
+        while with_it - without > 1:
+            middle = (without + with_it) // 2
+            if finding in await self._by_runs(head, middle):
+                with_it = middle
+            else:
+                without = middle
+        return with_it
+
+    async def _diff(self, head: SnapshotTree, low: int, high: int) -> Judgement:
+
+        def judge() -> Judgement:
+            old, new = (with_prefix(head, self.stack, prefix) for prefix in (low, high))
+            edits = [
+                FileChange(path, old.files.get(path), entry, new.contents.read(entry.blob) if entry else None)
+                for path, entry in sorted(new.files.since(old.files).items())
+            ]
+            return judge_edits_of(old, edits, CheckSetup.of_gate(self.stack.head.base))
+
+        return await asyncio.to_thread(judge)
+
+    async def _by_runs(self, head: SnapshotTree, prefix: int) -> Collection[CheckFinding]:
+        """Return what runs show of a prefix, beyond its diff."""
+        if prefix in self._found:
+            return self._found[prefix]
+        diff = await self._without_idle_skips((await self._diff(head, 0, prefix)).tests, prefix)
+        findings = list[CheckFinding]()
+        if self._settings.check_report:
+            before, after = await self._result(0), await self._result(prefix)
+            findings += await asyncio.to_thread(by_runs.lost_tests, diff, before, after)
+        if diff.alters_tests or (diff.moves_tests and not self._settings.check_report):
+            before = await self._result(0)
+            after = await self._result(prefix)
+
+            async def outdated(attempt: int) -> list[CheckFinding]:
+                old = await self._run(prefix, tuple(diff.test_paths), attempt) if diff.changes_code else None
+                with_old_tests = before if old is None else _result_of(old)
+                return by_runs.outdated_tests(diff, before, after, with_old_tests)
+
+            first = await outdated(0)
+            second = await outdated(1) if first and self._needs_proof(prefix) else first
+            findings += [finding for finding in first if finding in second]
+        self._found[prefix] = dict.fromkeys(findings)
+        return self._found[prefix]
+
+    def _needs_proof(self, prefix: int) -> bool:
+        """Return whether one failed run is not enough: it may be flaky, or would cost an agent a round."""
+        terms = (item.proposed.terms for item in self.stack.items[:prefix])
+        return self.stack.head.gate.flaky > 0 or any(term.has_failed_check for term in terms)
+
+    async def _result(self, prefix: int) -> RunResult:
+        """Return the latest run of the whole check on a prefix. It is made now if none is remembered."""
+        if prefix not in self._results:
+            known = self.memory.runs_on(prefix)
+            whole = [run for run in known if run.is_verdict and not run.is_cut_short]
+            # A pass that is known only from the log has no output, and no report.
+            if whole and (whole[-1].output or not self._settings.check_report):
+                run = whole[-1]
+            else:
+                run = await self._run(prefix)
+                if whole and not run.has_passed:
+                    run = await self._run(prefix, attempt=1)
+                if run.has_passed:  # the next batch may be stacked on the same head
+                    known.append(run)
+            self._results[prefix] = _result_of(run)
+        return self._results[prefix]
+
+    async def _run(self, prefix: int, unedited: tuple[str, ...] = (), attempt: int = 0) -> CheckRun:
+        seconds: float = self._settings.seconds
+        if unedited:  # an old test may hang on the new code, while the queue waits
+            seconds = self.memory.time_limit(prefix, seconds, is_slow=False)
+        # The head's report may be that of the pass which has stood for the preflight.
+        reuse = Reuse.SAME_TREE if prefix else Reuse.SAME_FILES
+        request = CheckRequest(self.stack, prefix, seconds, unedited=unedited, reuse=reuse)
+        return await self.checks.run(request, ids.derived(self.step, len(unedited), attempt), ())
+
+
+def _result_of(run: CheckRun) -> RunResult:
+    report = run.junit or JunitReport()
+    tests = (report.passed, report.failed, report.skipped)
+    passed, failed, skipped = (frozenset(str(test) for test in some if not test.is_module) for some in tests)
+    return RunResult(run.has_passed, run.output, passed, failed, skipped)
+
+
+def _returned(item: Stacked, *, is_first: bool) -> ProposalRecord | None:
+    """Return the record that sends a proposal back to its agent or its reviewers; None if it may land."""
+    queued, judged = item.record.payload, item.proposed
+    assert isinstance(queued, Proposed), "only proposals are queued"
+    if not must_explain(judged):
+        is_known = {(finding.kind, finding.name) for finding in judged.weakened} <= {
+            (finding.kind, finding.name) for finding in queued.weakened
+        }
+        if is_known or judged.approval is None or not judged.approval.ballots:
+            return None
+        judged = msgspec.structs.replace(judged, terms=msgspec.structs.replace(judged.terms, hold=True))
+    # A later one may be merged with the proposals before it, which have not landed.
+    edits = judged if is_first else queued
+    again = msgspec.structs.replace(edits, weakened=judged.weakened, terms=judged.terms, approval=None)
+    return item._replace(proposed=again).dequeued(None)

@@ -1,0 +1,197 @@
+"""The gate's rule for campaigns: a change lands only if the finder shows that it is a fix.
+
+One run of the finder usually clears a whole stack. If not, the stack is halved until a single change misses
+its quota. That change is sent back only when it is the first, so that no unlanded change has a part in it.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from difflib import SequenceMatcher
+from functools import partial
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.campaign_records import Finder
+from codeconvoy.schemas.errors import UnreadableFinder
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.gate_records import CheckFailed
+from codeconvoy.schemas.proposals import ProposalRecord, Void
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.campaigns import early_stops
+from codeconvoy.workers.campaigns.census import Census
+from codeconvoy.workers.campaigns.runner import Finders
+from codeconvoy.workers.campaigns.verdicts import (
+    ClaimedChange,
+    Miss,
+    all_fix_their_own,
+    judge_change,
+)
+from codeconvoy.workers.gate.checker import task_for, with_prefix
+from codeconvoy.workers.gate.stack import Stack, Stacked
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.redact_results import clean_text
+
+
+class Screened(NamedTuple):
+    """The part of a stack that meets its quotas."""
+
+    size: int
+    returned: ProposalRecord | None = None
+    """The record that takes the first proposal out of the queue, if `size` is 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class QuotaRule:
+    """Screens stacks. The proposals of other jobs than campaigns always pass."""
+
+    finders: Finders
+    snapshots: Snapshots
+    redact: Redact
+    outputs: CommandOutputs | None = None
+    """Reports the finder's runs of `prepare`."""
+
+    async def screen(self, stack: Stack) -> Screened:
+        """Return how many proposals of a stack may land.
+
+        Raises:
+            Unavailable: no finder can run now.
+        """
+        return await self._screen(stack, 0, len(stack.items))
+
+    async def _screen(self, stack: Stack, low: int, high: int) -> Screened:
+        items = stack.items[low:high]
+        quotas = [item.proposed.terms.quota for item in items]
+        if (quota := next(filter(None, quotas), None)) is None:
+            return Screened(high)
+        if len(items) == 1:
+            return await self._judge(stack, low, quota.finder)
+        if all(other is not None and other.finder == quota.finder for other in quotas):
+            before, after = [await self._count(stack, prefix, quota.finder) for prefix in (low, high)]
+            if (
+                isinstance(before, Census)
+                and isinstance(after, Census)
+                and await asyncio.to_thread(all_fix_their_own, before, after, [*map(_change_of, items)])
+                and await self._hidden_stop(stack, low, high, quota.finder, before, after) is None
+            ):
+                return Screened(high)
+        middle = (low + high) // 2
+        first = await self._screen(stack, low, middle)
+        return first if first.size < middle else await self._screen(stack, middle, high)
+
+    async def _judge(self, stack: Stack, position: int, finder: Finder) -> Screened:
+        """Judge one change. A miss counts only if it recurs after a new run of the finder on the head."""
+        screened = await self._judge_once(stack, position, finder, is_fresh=False)
+        if screened.size == 0:
+            return await self._judge_once(stack, position, finder, is_fresh=True)
+        return screened
+
+    async def _judge_once(self, stack: Stack, position: int, finder: Finder, *, is_fresh: bool) -> Screened:
+        item = stack.items[position]
+        before = await self._count(stack, position, finder, is_fresh=is_fresh)
+        if isinstance(before, UnreadableFinder):
+            # Nobody is to blame, but the queue must move. The job's next count ends it, if this lasts.
+            void = Void(reason=clean_text(f"the finder fails without this change: {before}", self.redact))
+            return Screened(position, replace(item.record, payload=void))
+        after = await self._count(stack, position + 1, finder, is_fresh=is_fresh)
+        if isinstance(after, UnreadableFinder):
+            miss: Miss | None = Miss(f"the finder fails with this change: {after.reason}")
+        elif (miss := await self._hidden_stop(stack, position, position + 1, finder, before, after)) is None:
+            change = _change_of(item)._replace(written=await self._written(stack, position))
+            miss = await asyncio.to_thread(judge_change, before, after, change)
+        return (
+            Screened(position + 1) if miss is None else Screened(position, self._returned(stack, item, miss))
+        )
+
+    async def _written(self, stack: Stack, position: int) -> Collection[tuple[str, int]]:
+        head = await self.snapshots.read(stack.head.name, stack.head.changes)
+        return await asyncio.to_thread(written_lines, stack, position, head.contents.read)
+
+    async def _hidden_stop(
+        self, stack: Stack, low: int, high: int, finder: Finder, before: Census, after: Census
+    ) -> Miss | None:
+        """Return why problems may have vanished with these proposals only because the finder stops early."""
+        paths = {path for item in stack.items[low:high] for path, _, _ in item.changed}
+        if not await asyncio.to_thread(early_stops.needs_proof, before, after, paths):
+            return None
+        if not (sources := [*filter(early_stops.has_parser, paths)]):
+            return None
+        old, new = await self._tree(stack, low), await self._tree(stack, high)
+        for path in await asyncio.to_thread(early_stops.broken_files, old, new, sources):
+            if await early_stops.hides_syntax_errors(partial(self._run, stack, finder), new, after, path):
+                return Miss(f"with this change {path} has a syntax error, which the finder does not report")
+        return None
+
+    async def _tree(self, stack: Stack, prefix: int) -> SnapshotTree:
+        head = await self.snapshots.read(stack.head.name, stack.head.changes)
+        return await asyncio.to_thread(with_prefix, head, stack, prefix)
+
+    async def _count(
+        self, stack: Stack, prefix: int, finder: Finder, *, is_fresh: bool = False
+    ) -> Census | UnreadableFinder:
+        return await self._run(stack, finder, await self._tree(stack, prefix), is_fresh=is_fresh)
+
+    async def _run(
+        self, stack: Stack, finder: Finder, tree: SnapshotTree, *, is_fresh: bool = False
+    ) -> Census | UnreadableFinder:
+        assert stack.head.base.gate is not None, "only a workspace with a gate has a stack"
+        log = self.outputs.counting_installs(task_for(stack, 0)) if self.outputs else CommandLog()
+        try:
+            seconds = stack.head.base.gate.seconds
+            return await self.finders.count(finder, tree, seconds, log, is_fresh=is_fresh)
+        except UnreadableFinder as error:
+            return error
+
+    def _returned(self, stack: Stack, item: Stacked, miss: Miss) -> ProposalRecord:
+        if miss.is_obsolete:  # without edits it lands as no change, which ends its task
+            result = item.proposed.result
+            if isinstance(result, Worked):
+                result = replace(result, summary=miss.reason, overlaps=())
+            empty = replace(item.proposed, edits=(), result=result, weakened=(), merge=None, rules=())
+            return item._replace(proposed=empty).dequeued(None)
+        failed = CheckFailed(
+            head=stack.head.changes,
+            proposal=item.entry.proposal,
+            output=clean_text(miss.output, self.redact),
+            cause=clean_text(miss.reason, self.redact),
+            misses_quota=True,
+            has_revealed=miss.has_revealed,
+        )
+        return replace(item.record, payload=failed)
+
+
+def _change_of(item: Stacked) -> ClaimedChange:
+    quota, paths = item.proposed.terms.quota, {path for path, _, _ in item.changed}
+    assert quota is not None, "only a campaign's change is judged"
+    return ClaimedChange(
+        frozenset(quota.claims),
+        paths,
+        knows_revealed=quota.knows_revealed,
+        is_groundwork=quota.is_groundwork,
+        earlier_lists=quota.earlier_lists,
+    )
+
+
+def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> set[tuple[str, int]]:
+    """Return the lines that a proposal adds or edits, but not those that it moves. `read` reads the head."""
+
+    def lines(entry: Entry | None) -> list[bytes]:
+        if entry is None:
+            return []
+        content = stack.blobs[entry.blob] if entry.blob in stack.blobs else read(entry.blob)
+        return content.split(b"\n")
+
+    written = set[tuple[str, int]]()
+    for path, before, after in stack.items[position].changed:
+        old, new = lines(before), lines(after)
+        added = Counter(new) - Counter(old)
+        # Only a diff tells a copy from its original.
+        blocks = SequenceMatcher(None, old, new).get_matching_blocks()
+        kept = {at for _, start, size in blocks for at in range(start, start + size)}
+        written.update((path, at + 1) for at, line in enumerate(new) if line in added and at not in kept)
+    return written

@@ -1,0 +1,76 @@
+"""Compares the test report of a change with that of its head. Pure."""
+
+import posixpath
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest
+
+
+@dataclass(frozen=True, slots=True)
+class Regressions:
+    """The tests that a change has broken, by name."""
+
+    failed: frozenset[str] = frozenset()
+    lost: frozenset[str] = frozenset()
+    """Tests that pass on the head, and whose whole report is missing, as when a module does not compile."""
+
+    @property
+    def names(self) -> frozenset[str]:
+        return self.failed | self.lost
+
+
+def find_regressions(
+    head: JunitReport | None, report: JunitReport, deleted: Collection[str], *, may_reveal: bool
+) -> Regressions:
+    """Return what is worse with a change than on the head.
+
+    Args:
+        head: the report of the head's failed run; None if it is green.
+        report: that of the run with the change.
+        deleted: the paths that the change deletes.
+        may_reveal: if an old failure is gone, tests that did not run on the head may fail.
+    """
+    if head is None:
+        return Regressions(frozenset(map(str, report.failed)))
+    new = report.failed - head.failed
+    if may_reveal:
+        new -= _may_be_old(new, head, report)
+    return Regressions(frozenset(map(str, new)), frozenset(map(str, _lost(head, report, deleted))))
+
+
+def _may_be_old(new: frozenset[ReportedTest], head: JunitReport, report: JunitReport) -> set[ReportedTest]:
+    """Return the failed tests that did not run on the head, and may have been hidden there or renamed.
+
+    While all old failures remain, a test that the head does not list is the change's own.
+    """
+    excused = set(new & head.skipped)
+    if head.failed <= report.failed:
+        return excused
+    before, after = (sum(1 for test in junit.failed if test.is_module) for junit in (head, report))
+    loads_as_much = after <= before and len(report.passed) >= len(head.passed)
+    moved = {test.name for test in head.passed - report.passed}
+    unseen = new - head.passed
+    return excused | {
+        test for test in unseen if (loads_as_much if test.is_module else test.name not in moved)
+    }
+
+
+def _lost(head: JunitReport, report: JunitReport, deleted: Collection[str]) -> set[ReportedTest]:
+    written = {_unit(test.report) for test in report.passed | report.failed | report.skipped}
+    missing = (test for test in head.passed - report.passed if _unit(test.report) not in written)
+    # A change may delete a test's file, or its module with the manifest.
+    stems = {posixpath.basename(path).partition(".")[0] for path in deleted} - {""}
+    folders = tuple({f"{posixpath.dirname(path)}/" for path in deleted})
+    return {
+        test
+        for test in missing
+        if stems.isdisjoint(re.split(r"[./$]", test.group)) and not test.report.startswith(folders)
+    }
+
+
+def _unit(report: str) -> str:
+    """Return what a module's reports have in common. Maven and Gradle write a file for each class."""
+    folder, name = posixpath.split(report)
+    return folder if name.startswith("TEST-") else report

@@ -1,0 +1,280 @@
+"""The gate's policy: its next move, from the runs so far. Pure, and no part of any log.
+
+1. A prefix that has passed lands. The whole stack is checked first.
+2. After a failure, the search narrows down to the first proposal. `recheck` and warm runs only guide it.
+3. If that proposal fails a warm run that the head passes, its agent gets the output, once for free.
+   It is blamed if it fails, a new run of the head does not, and it fails again alone.
+4. If it can't be installed or is slow, it waits behind the others. Then its agent is asked, once for free.
+5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
+   lands if the workspace has ever passed. If it has not, changes land one at a time.
+"""
+
+from dataclasses import dataclass, field, replace
+
+from codeconvoy.schemas.gate_records import Basis, CheckOutcome
+from codeconvoy.workers.checks.time_limits import is_overdue
+from codeconvoy.workers.gate.evidence import (
+    FLAKY_FAILURES,
+    CheckRun,
+    Doubt,
+    Evidence,
+    latest_failures,
+)
+from codeconvoy.workers.gate.regressions import Regressions
+
+MAX_RECHECKED = 50
+"""Failed tests with which the culprit is searched."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunChecks:
+    """Check these prefixes side by side."""
+
+    prefixes: tuple[int, ...]
+    tests: tuple[str, ...] = ()
+    """The tests to run; empty: the whole check."""
+    arguments: tuple[str, ...] = ()
+    """The arguments with which `recheck` selects them."""
+    is_warm: bool = False
+    """The whole check may use caches."""
+
+
+@dataclass(frozen=True, slots=True)
+class LandBatch:
+    """Land a prefix."""
+
+    size: int
+    basis: Basis = Basis.PASSED
+
+
+@dataclass(frozen=True, slots=True)
+class Postpone:
+    """Let the others pass the first proposal, and try it again later."""
+
+    doubt: Doubt
+    run: CheckRun
+
+
+@dataclass(frozen=True, slots=True)
+class SendBack:
+    """Return the first proposal to its author. With the doubt `HEAD`, end its job instead."""
+
+    run: CheckRun
+    doubt: Doubt | None = None
+    regressions: Regressions = field(default_factory=Regressions)
+    is_unproven: bool = False
+    """The proposal is not at fault, but it must not land unchecked, and the head is red."""
+
+
+Move = RunChecks | LandBatch | Postpone | SendBack
+_RUN_HEAD = RunChecks((0,))
+_RUN_ALONE = RunChecks((1,))
+
+
+def next_move(evidence: Evidence) -> Move:
+    size = evidence.prefixes[-1]
+    judged = [prefix for prefix in evidence.prefixes if evidence.verdicts(prefix)]
+    if passed := [prefix for prefix in judged if evidence.verdicts(prefix)[-1].has_passed]:
+        return LandBatch(passed[-1])
+    if not judged:
+        return RunChecks((*_spread(0, size, evidence.width - 1), size))
+    if evidence.is_green:
+        return _find_culprit(evidence, judged[0])
+    if evidence.is_green is None or evidence.is_due(0):
+        return _RUN_HEAD
+    if evidence.has_red_report:
+        return _land_no_worse(evidence, judged) or _find_culprit(evidence, judged[0])
+    return _go_one_at_a_time(evidence)
+
+
+# A red head ---------------------------------------------------------------------------------------
+
+
+def _land_no_worse(evidence: Evidence, judged: list[int]) -> Move | None:
+    for prefix in reversed(judged):
+        if not _is_worse(evidence, prefix, run := evidence.verdicts(prefix)[-1]):
+            return _land_on_red(evidence, run, LandBatch(prefix, Basis.NO_NEW_FAILURES))
+    return None
+
+
+def _go_one_at_a_time(evidence: Evidence) -> Move:
+    """Decide about the first proposal on a red head without a report."""
+    candidates = evidence.prefixes if evidence.is_half_landed else (1, evidence.prefixes[-1])
+    if untried := [prefix for prefix in candidates if not evidence.verdicts(prefix)]:
+        return RunChecks((untried[0],))
+    if evidence.is_due(1):
+        return _RUN_ALONE
+    head = evidence.head
+    alone = evidence.verdicts(1)[-1]
+    if evidence.was_green or head.failed_prerequisite is not None:
+        if Doubt.HEAD not in evidence.first.expired:
+            return Postpone(Doubt.HEAD, head)
+        # The head may have recovered during the other runs.
+        return _RUN_HEAD if head.order < alone.order else SendBack(head, Doubt.HEAD)
+    if _is_worse(evidence, 1, alone):
+        return _judge_first(evidence)
+    if evidence.needs_check:
+        return _land_on_red(evidence, alone, SendBack(alone, is_unproven=True))
+    return _land_on_red(evidence, alone, LandBatch(1, Basis.UNCHECKED))
+
+
+def _land_on_red(evidence: Evidence, run: CheckRun, move: Move) -> Move:
+    """Make a move that relies on a red head, if the head still fails in the same way after a run."""
+    failures = latest_failures(evidence.verdicts(0))
+    *_, before, latest = failures
+    is_steady = _failure_of(before) == _failure_of(latest) or len(failures) >= FLAKY_FAILURES
+    is_later = latest.order > run.order or latest is run  # a prefix may have exactly the head's files
+    return move if is_steady and is_later else _RUN_HEAD
+
+
+def _failure_of(run: CheckRun) -> object:
+    return run.status, run.failed_tests, run.failed_commands
+
+
+def _is_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
+    """Return whether a run has a failure that the head does not explain."""
+    head = evidence.head
+    if run.has_passed or head.has_passed:
+        return not run.has_passed
+    if run.failed_prerequisite is not None or run.is_cut_short:
+        return True
+    if not evidence.has_red_report:  # each named command counts as a test
+        return bool(run.failed_commands - head.failed_commands) or (run.timed_out and not head.timed_out)
+    if run.status is not CheckOutcome.FAILED or run.junit is None or evidence.regressions(prefix, run).names:
+        return True
+    assert head.junit is not None, "the head has a report"
+    # If all tests pass, a later step of the check fails, which the head may never have reached.
+    return not (run.junit.failed or (prefix == 1 and run.junit.tests >= head.junit.tests))
+
+
+# The search ---------------------------------------------------------------------------------------
+
+
+def _find_culprit(evidence: Evidence, failing: int) -> Move:
+    """Narrow down the shortest prefix that has failed. The proposals before the culprit land on the way."""
+    if failing == 1:
+        return _judge_first(evidence)
+    guide = _choose_guide(evidence, failing)
+    signs = _read_guide(evidence, guide, failing) if guide else {}
+    # A guide may be wrong: a test that relies on others can fail by itself, or only after them.
+    if guide is None or signs.get(0, False) or not signs.get(failing, True):
+        return RunChecks(_spread(0, failing, evidence.width))
+    first_bad = min((prefix for prefix, fails in signs.items() if fails), default=failing)
+    last_good = max((prefix for prefix in signs if prefix < first_bad), default=0)
+    if first_bad - last_good > 1:
+        return replace(guide, prefixes=_spread(last_good, first_bad, evidence.width))
+    return RunChecks((last_good,)) if last_good else _judge_first(evidence)
+
+
+def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
+    """Return a kind of run that is much cheaper than a verdict; None if there is none."""
+    verdict = evidence.verdicts(failing)[-1]
+    tests = tuple(sorted(evidence.regressions(failing, verdict).failed))[:MAX_RECHECKED]
+    arguments = tuple(sorted({verdict.arguments.get(test, "") for test in tests}))
+    if evidence.can_recheck and tests and all(arguments):
+        return RunChecks((), tests, arguments)
+    return RunChecks((), is_warm=True) if evidence.prefers_warm else None
+
+
+def _read_guide(evidence: Evidence, guide: RunChecks, failing: int) -> dict[int, bool]:
+    """Return whether the guide has failed, for each prefix on which it has run."""
+
+    def has_failed(run: CheckRun) -> bool:
+        # `recheck` also fails on a prefix that doesn't have such a test yet, and a warm run on a red head.
+        return not run.failed_tests.isdisjoint(run.tests) if run.tests else _is_worse(evidence, 1, run)
+
+    return {
+        prefix: has_failed(run)
+        for prefix in range(failing + 1)
+        for run in evidence.runs_on(prefix)
+        if (run.tests, run.is_warm) == (guide.tests, guide.is_warm)
+    }
+
+
+def _spread(low: int, high: int, count: int) -> tuple[int, ...]:
+    """Return at most `count` evenly spaced numbers between `low` and `high`, without these two."""
+    count = min(count, high - low - 1)
+    return tuple(low + (high - low) * part // (count + 1) for part in range(1, count + 1))
+
+
+# The first proposal -------------------------------------------------------------------------------
+
+
+def _judge_first(evidence: Evidence) -> Move:
+    """Decide about the first proposal, which is suspected. Only its own verdicts can cost it a round."""
+    if move := _show_early(evidence):
+        return move
+    alone = evidence.verdicts(1)
+    control = evidence.head
+    failures = [run for run in evidence.runs_on(1) if not run.has_passed]
+    if failures and control.order <= failures[0].order:
+        return _RUN_HEAD
+    if evidence.is_due(1):
+        return _RUN_ALONE
+    last = alone[-1]
+    first = evidence.first
+    doubt = _doubt_about(last)
+    if last.may_be_outage and Doubt.INSTALL not in first.expired:
+        return Postpone(Doubt.INSTALL, last)
+    if doubt is Doubt.SLOW and not (first.has_agent and is_overdue(last, control)):
+        return Postpone(doubt, last)
+    if doubt is Doubt.SLOW and doubt in first.free:
+        return SendBack(last, doubt)
+    if first.is_slow and last.timed_out and doubt is None:  # the run that was cut short was its first failure
+        return SendBack(last)
+    if last.order <= control.order:
+        return _RUN_ALONE
+    if not _has_failed_before(evidence, last):
+        return _RUN_HEAD
+    if evidence.is_flaky and doubt is None and len(alone) < FLAKY_FAILURES:
+        return _RUN_ALONE
+    return SendBack(last, doubt, evidence.regressions(1, last))
+
+
+def _show_early(evidence: Evidence) -> Move | None:
+    """Show the agent a failure from warm runs, which takes much less time than blame."""
+    is_possible = evidence.is_green and Doubt.CACHE in evidence.first.free
+    if not is_possible or any(map(_doubt_about, evidence.runs_on(1))):
+        return None
+    if not (warm := [run for run in evidence.runs_on(1) if run.is_warm]):
+        return RunChecks((1,), is_warm=True) if evidence.prefers_warm else None
+    if warm[-1].status is not CheckOutcome.FAILED:
+        return None
+    if not (controls := [run for run in evidence.runs_on(0) if run.is_warm and run.order > warm[-1].order]):
+        return RunChecks((0,), is_warm=True) if evidence.prefers_warm else None
+    if not controls[-1].has_passed:
+        return None
+    return SendBack(warm[-1], Doubt.CACHE, evidence.regressions(1, warm[-1]))
+
+
+def _doubt_about(run: CheckRun) -> Doubt | None:
+    if run.failed_prerequisite is not None:
+        return Doubt.INSTALL
+    return Doubt.SLOW if run.is_cut_short else None
+
+
+def _has_failed_before(evidence: Evidence, last: CheckRun) -> bool:
+    """Return whether the first proposal has failed in the same way before the control run of the head.
+
+    Neither one flaky run nor one outage, however long, can cause a failure on both sides of that run.
+    """
+    tests = _broken_tests(evidence, 1, last)
+    # A change that always fails, each time in another test, is at fault all the same.
+    is_steady = len(evidence.verdicts(1)) >= FLAKY_FAILURES
+    for prefix in evidence.prefixes:
+        for run in evidence.runs_on(prefix):
+            if run.order >= evidence.head.order or not _is_worse(evidence, prefix, run):
+                continue
+            earlier = _broken_tests(evidence, prefix, run)
+            is_same = is_steady or not (tests and earlier) or not tests.isdisjoint(earlier)
+            if prefix == 1 and run.was_alone and run.is_verdict and is_same:
+                return True
+            if tests and tests <= earlier:  # without names, a batch may have failed for another reason
+                return True
+    return False
+
+
+def _broken_tests(evidence: Evidence, prefix: int, run: CheckRun) -> frozenset[str]:
+    if run.junit is None and evidence.head.has_passed:
+        return frozenset(run.name_failed_tests())
+    return evidence.regressions(prefix, run).names

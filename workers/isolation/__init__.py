@@ -1,1 +1,0 @@
-"""The isolation of agents and checks: private checkouts, sandboxes, and the user's toolchains in them."""

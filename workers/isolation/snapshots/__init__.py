@@ -1,1 +1,0 @@
-"""The files and the history of a snapshot, and how they are written to a directory."""

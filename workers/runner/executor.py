@@ -1,0 +1,72 @@
+"""Dispatches the tasks of the service role `runner`: to a workspace's gate, or to a sandbox of their own."""
+
+from dataclasses import dataclass, replace
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork, FindWork, GateWork, RunWork, Task, TrialWork
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.preflight.preflight import after_earlier_pass
+from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.runner.sandbox_tasks import SandboxTasks
+from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
+from codeconvoy.workers.tasks.task_handler import Executor
+
+
+@dataclass(frozen=True, slots=True)
+class RunnerTasks(Executor):
+    """The `Executor` of the role `runner`."""
+
+    gate: Gate
+    workspaces: Workspaces
+    sandboxed: SandboxTasks
+
+    @override
+    async def close(self) -> None:
+        await self.sandboxed.close()
+
+    @override
+    async def execute(self, task: Task) -> Proposed | None:
+        match work := task.work:
+            case GateWork():
+                await self.gate.serve(task.workspace, work.proposal)
+                return None
+            case RunWork():
+                return await self.sandboxed.test(task, work)
+            case TrialWork():
+                return await self.sandboxed.trial(task, work)
+            case FindWork():
+                return await self.sandboxed.find(task, work)
+            case CheckWork():
+                await self.workspaces.catch_up(task.workspace)
+                head = await self.workspaces.view(task.workspace)
+                if head is None or head.base.gate is None:
+                    return await self.sandboxed.check(task, work)
+                return await (self._preflight if work.is_preflight else self._last_check)(task, work, head)
+            case _:
+                raise AgentError(f"role runner can't do {type(work).__name__}")
+
+    async def _preflight(self, task: Task, work: CheckWork, head: WorkspaceView) -> Proposed:
+        """Run a preflight. If it has run the gate's own check to its end, its snapshot is green or red."""
+        proposed = await self.sandboxed.check(task, work)
+        setup = CheckSetup.of_task(task, work.command, work.check_report)
+        is_same = setup == replace(CheckSetup.of_gate(head.base), recheck="")
+        if is_same and isinstance(checked := proposed.result, Checked) and (checked.passed or checked.is_red):
+            await self.gate.record_preflight(replace(head, changes=proposed.snapshot), checked)
+            if head.gate.green is not None:
+                return msgspec.structs.replace(proposed, result=after_earlier_pass(checked))
+        return proposed
+
+    async def _last_check(self, task: Task, work: CheckWork, head: WorkspaceView) -> Proposed:
+        """Run a job's last check. If the gate has another `prepare`, the job's own must pass as well."""
+        async with self.sandboxed.recording(task) as log:
+            checked = await self.gate.check_head(head, task, work, log)
+        if checked.passed and work.prepare not in ("", CheckSetup.of_gate(head.base).prepare):
+            own = await self.sandboxed.check(task, work)
+            if not (isinstance(own.result, Checked) and own.result.passed):
+                return own
+        return self.sandboxed.propose(task, checked.snapshot, checked)

@@ -1,0 +1,144 @@
+"""Lets connections out of a sandbox: to one socket of the worker, to package registries, or to the web.
+
+The worker accepts them on ports of the sandbox's own loopback, so nothing else runs inside, and no program
+in there reaches the host's network by itself.
+"""
+
+import asyncio
+import contextlib
+import socket
+import ssl
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
+from pathlib import Path
+
+from codeconvoy.workers.ecosystems.mirrors import WebOrigin
+from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates, certificates_for
+from codeconvoy.workers.sandbox.downloads import DownloadRules
+from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.sandbox.streams import Streams, join
+from codeconvoy.workers.sandbox.toolchains.toolchains import CERTIFICATE_VARIABLES
+from codeconvoy.workers.sandbox.web_proxy import WebProxy
+
+MAX_HEADER_BYTES = 16 * 1024
+_HERE = "127.0.0.1"
+_SOCKET_PORT = 61001
+"""The port that leads to a forwarded socket. It is above the kernel's range of ephemeral ports."""
+_PROXY_PORT = 61002
+"""The port of the proxy, also above the range of ephemeral ports."""
+_FROM_CACHES = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_prefer_offline": "true"}
+"""If downloads are off, the tools must still work with what `prepare` has left."""
+
+
+class Forwarding:
+    """The ways out of a sandbox. Close it before the sandbox."""
+
+    def __init__(self, sandbox: Sandbox, vendors: Collection[str] = ()) -> None:
+        """`vendors` are the URLs of model servers that an agent calls directly."""
+        self._vendors = tuple(map(WebOrigin.of, vendors))
+        self._sandbox = sandbox
+        self._servers: list[asyncio.Server] = []
+        self._connections: set[asyncio.Task[None]] = set()
+        self.failures: list[str] = []
+        """Why the first connections to the web were refused or failed, each with a remedy."""
+        self.was_used = False
+        """A program has opened a connection."""
+
+    async def to_socket(self, path: Path) -> str:
+        """Let programs reach a Unix socket of the worker. Returns its URL for them: `http://127.0.0.1:PORT`."""
+
+        async def forward(client: Streams) -> None:
+            await join(client, await asyncio.open_unix_connection(path))
+
+        return f"http://{_HERE}:{await self._serve(forward, self._sandbox.listen(_SOCKET_PORT))}"
+
+    async def to_internet(self, refused: Collection[str]) -> dict[str, str]:
+        """Let programs reach public web servers, and the mirrors of the worker's user.
+
+        Args:
+            refused: hosts that are not reached even if they are public, such as the fleet's broker.
+
+        Returns:
+            The variables by which programs find the way.
+        """
+        return await self._start_proxy(refused, None)
+
+    async def to_registries(self) -> dict[str, str]:
+        """Let programs download from package registries and the user's mirrors, if the policy allows that.
+
+        Returns:
+            The variables by which programs find the way.
+        """
+        policy = self._sandbox.policy
+        if not self._sandbox.is_isolated:  # programs have the worker's network
+            return {}
+        rules = DownloadRules(policy.toolchains.web, is_enabled=policy.agent_downloads)
+        variables = await self._start_proxy(policy.refused, rules)
+        variables["npm_config_update_notifier"] = "false"
+        return variables if policy.agent_downloads else variables | _FROM_CACHES
+
+    async def _start_proxy(self, refused: Collection[str], downloads: DownloadRules | None) -> dict[str, str]:
+        web = self._sandbox.toolchains.web
+        certificates = await asyncio.to_thread(certificates_for, web, decrypts_all=downloads is not None)
+        proxy = WebProxy(web, certificates, refused, self.failures, downloads, self._vendors)
+        port = await self._serve(proxy.serve, self._sandbox.listen(_PROXY_PORT))
+        # Programs use no proxy for the loopback, so a mirror there gets the same port inside.
+        origins = (*(mirror.origin for mirror in web.mirrors), *self._vendors)
+        for origin in {candidate.port: candidate for candidate in origins if candidate.is_local}.values():
+            is_decrypted = origin.scheme == "https" and proxy.reads_requests(origin)
+            context = certificates.as_server(origin.host) if is_decrypted else None
+            await self._serve(partial(proxy.serve_mirror, origin), self._sandbox.listen(origin.port), context)
+        return await asyncio.to_thread(self._variables, port, certificates)
+
+    def _variables(self, port: int, certificates: Certificates) -> dict[str, str]:
+        """Return the variables that lead programs to the proxy and to the trusted certificates."""
+        sandbox, url = self._sandbox, f"http://{_HERE}:{port}"
+        variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost,0.0.0.0"}
+        variables |= {name.upper(): value for name, value in variables.items()}
+        variables |= {"YARN_HTTPS_PROXY": url, "YARN_HTTP_PROXY": url}  # Yarn 2 and later read no others
+        if bundle := certificates.bundle():
+            variables |= dict.fromkeys(
+                CERTIFICATE_VARIABLES, sandbox.add_to_library("certificates.pem", bundle)
+            )
+        java = [f"-D{scheme}.proxyHost={_HERE} -D{scheme}.proxyPort={port}" for scheme in ("http", "https")]
+        java.append("-Daether.connector.http.useSystemProperties=true")  # Maven 3.9 ignores them otherwise
+        if certificates.has_authority:
+            store = sandbox.add_to_library("certificates.p12", certificates.java_store)
+            java.append(
+                f"-Djavax.net.ssl.trustStore={store} -Djavax.net.ssl.trustStorePassword={JAVA_PASSWORD}"
+            )
+        own = sandbox.toolchains.variables.get("JAVA_TOOL_OPTIONS", "")
+        return {**variables, "JAVA_TOOL_OPTIONS": " ".join((own, *java)).strip()}
+
+    async def _serve(
+        self,
+        forward: Callable[[Streams], Awaitable[None]],
+        listener: socket.socket,
+        context: ssl.SSLContext | None = None,
+    ) -> int:
+        """Serve the connections to a port of the sandbox. Returns that port."""
+
+        async def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            task = asyncio.current_task()
+            assert task is not None
+            self._connections.add(task)
+            self.was_used = True
+            try:
+                # The client finds out by the end of its connection.
+                with contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError):
+                    await forward((reader, writer))
+            finally:
+                self._connections.discard(task)
+                writer.close()
+
+        self._servers.append(
+            await asyncio.start_server(connected, sock=listener, limit=MAX_HEADER_BYTES, ssl=context)
+        )
+        return int(listener.getsockname()[1])
+
+    async def close(self) -> None:
+        for server in self._servers:
+            server.close()
+        for task in self._connections:
+            task.cancel()
+        await asyncio.gather(*self._connections, return_exceptions=True)

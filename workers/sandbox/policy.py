@@ -1,0 +1,30 @@
+"""The worker's rules for all of its sandboxes. No job or repository can change them."""
+
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+
+from codeconvoy.workers.sandbox.limits import OVERLAY_FILES
+from codeconvoy.workers.sandbox.toolchains.toolchains import SYSTEM_ONLY, Toolchains
+
+
+@dataclass(frozen=True, slots=True)
+class SandboxPolicy:
+    """The files and network addresses that the programs in a sandbox may access."""
+
+    toolchains: Toolchains = SYSTEM_ONLY
+    """The user's tools."""
+    refused: Collection[str] = ()
+    """Hosts that programs with internet access must not reach."""
+    unsandboxed: bool = False
+    """Run programs even if the sandbox or one of its limits is unavailable."""
+    overlay_files: int = OVERLAY_FILES
+    """Checkouts with at least this many files are overlays; 0: none is."""
+    agent_downloads: bool = True
+    """Agents without internet access may download from package registries and mirrors."""
+
+    def for_project(self, clone: str) -> "SandboxPolicy":
+        """Return the policy under which paths into the user's clone lead to the checkout."""
+        return replace(self, toolchains=replace(self.toolchains, project=clone))
+
+
+STRICT = SandboxPolicy()

@@ -1,0 +1,263 @@
+"""The HTTP proxy between a sandbox and the web. It judges each request, and adds the logins of mirrors.
+
+Programs use a mirror's real URL, so their lock files are the same as in the user's shell.
+"""
+
+import asyncio
+import contextlib
+import json
+import re
+from collections.abc import Collection, Iterator
+from http import HTTPStatus
+from urllib.parse import urlsplit
+
+import h11
+
+from codeconvoy.workers.ecosystems.mirrors import DEFAULT_PORTS, WebOrigin, login_in
+from codeconvoy.workers.sandbox.addresses import permitted_address
+from codeconvoy.workers.sandbox.certificates import Certificates
+from codeconvoy.workers.sandbox.downloads import DownloadRules
+from codeconvoy.workers.sandbox.streams import Streams, copy_stream, join
+from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
+
+CONNECT_SECONDS = 20.0
+_MAX_FAILURES = 5
+_MAX_REASON_CHARS = 500
+_MAX_BODY_BYTES = 1024**2
+_END_OF_HEAD = b"\r\n\r\n"
+_REPLACED = (b"host", b"connection", b"keep-alive", b"upgrade", b"proxy-connection", b"proxy-authorization")
+_DOWNLOAD_HEADERS = (b"accept", b"if-", b"range", b"user-agent", b"cache-control", b"git-protocol")
+"""Prefixes of the headers sent with a login. Others could change the request's method or path."""
+_QUERY_HEADERS = (b"authorization", b"content-type", b"content-length", b"content-encoding")
+"""Further headers that a sandbox without internet access may send."""
+_LOCATION = re.compile(rb"(?is)\A\S+ 3\d\d\b.*?\r\nlocation:[ \t]*(\S+)")
+_CONNECTION = re.compile(rb"(?i)\r\n(?:connection|keep-alive):[^\r]*")
+_INTERIM = re.compile(rb"\S+ 1\d\d\b")
+
+
+class _RefusalError(Exception):
+    """The proxy answers a request itself."""
+
+    def __init__(self, status: HTTPStatus, reason: str, *, as_json: bool = False) -> None:
+        self.status, self.reason, self.as_json = status, reason, as_json
+
+
+class WebProxy:
+    """Serves the connections of one sandbox."""
+
+    def __init__(
+        self,
+        web: WebAccess,
+        certificates: Certificates,
+        refused: Collection[str],
+        failures: list[str],
+        downloads: DownloadRules | None = None,
+        vendors: Collection[WebOrigin] = (),
+    ) -> None:
+        """Never reach the `refused` hosts, and append the first reasons of failed requests to `failures`.
+
+        With `downloads`, only requests that these rules allow are sent. Otherwise the whole web is open.
+        Connections to `vendors` are always allowed, and never decrypted.
+        """
+        self._web, self._certificates, self._refused, self._failures = web, certificates, refused, failures
+        self._downloads, self._vendors = downloads, vendors
+
+    def reads_requests(self, origin: WebOrigin) -> bool:
+        """Return whether the proxy is the other end of connections to a server, instead of a tunnel."""
+        return self._rules_for(origin) is not None or self._web.has_login(origin)
+
+    def _rules_for(self, origin: WebOrigin) -> DownloadRules | None:
+        return None if origin in self._vendors else self._downloads
+
+    async def serve(self, client: Streams) -> None:
+        with self._answering_refusals(client):
+            request = await _read_request(client)
+            url = request.target.decode()
+            if request.method != b"CONNECT":
+                parts = urlsplit(url)
+                target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+                await self._forward(client, request, WebOrigin.of(url), target)
+                return
+            origin = WebOrigin.of(f"https://{url}")
+            plain = origin._replace(scheme="http")  # Node.js tunnels plain HTTP too
+            is_plain = plain.port == DEFAULT_PORTS["http"] or any(
+                mirror.origin == plain for mirror in self._web.mirrors
+            )
+            if plain in self._vendors or (is_plain and self.reads_requests(plain)):
+                origin = plain
+            # The refusal itself follows inside the connection: few clients show the answer to CONNECT.
+            if (rules := self._rules_for(origin)) is not None and (reason := rules.judge_server(origin)):
+                self._note_failure(reason)
+            server = None if self.reads_requests(origin) else await self._tunnel(origin)
+            client[1].write(b"HTTP/1.1 200 Connected\r\n\r\n")
+            if server is not None:
+                await join(client, server)
+                return
+            if origin.scheme == "https":
+                await client[1].start_tls(self._certificates.as_server(origin.host))
+            await self.serve_mirror(origin, client)
+
+    async def serve_mirror(self, origin: WebOrigin, client: Streams) -> None:
+        """Serve a connection that is meant for a mirror. If its requests are read, TLS is already removed."""
+        with self._answering_refusals(client):
+            if self.reads_requests(origin):
+                request = await _read_request(client)
+                await self._forward(client, request, origin, request.target.decode())
+            else:
+                await join(client, await self._tunnel(origin))
+
+    async def _forward(self, client: Streams, request: h11.Request, origin: WebOrigin, target: str) -> None:
+        if not target.startswith("/") or request.method == b"TRACE":  # its response would echo a login
+            raise ValueError(target)
+        headers = [(name, value) for name, value in request.headers if name not in _REPLACED]
+        if (rules := self._rules_for(origin)) is not None:
+            if reason := rules.judge_request(request.method.decode(), origin, target):
+                await _discard_body(client, dict(headers))
+                as_json = b"json" in dict(headers).get(b"accept", b"") or b"npm-command" in dict(headers)
+                raise _RefusalError(HTTPStatus.FORBIDDEN, reason, as_json=as_json)
+            allowed = (*_DOWNLOAD_HEADERS, *_QUERY_HEADERS, b"transfer-encoding")
+            headers = [(name, value) for name, value in headers if name.startswith(allowed)]
+        if login := self._web.authorization_for(request.method.decode(), origin, target):
+            headers = [(name, value) for name, value in headers if name.startswith(_DOWNLOAD_HEADERS)]
+            headers.append((b"Authorization", login.encode()))
+        headers += [(b"Host", origin.authority.encode()), (b"Connection", b"close")]
+        proxy = self._web.proxy_for(origin) if origin.scheme == "http" else ""
+        # Most proxies allow CONNECT for port 443 only.
+        request_target = f"{origin}{target}" if proxy else target
+        head = _encode(request.method, request_target, headers + _proxy_login(proxy))
+        server = await self._connect(origin) if proxy else await self._tunnel(origin)
+        with contextlib.closing(server[1]):
+            if origin.scheme == "https":
+                with _reaching(origin):
+                    await server[1].start_tls(self._certificates.as_client, server_hostname=origin.host)
+            server[1].write(head)
+            # No further request may follow on a connection that has the worker's rights, or was judged once.
+            if login or proxy or rules is not None:
+                server[1].write(await _read_body(client, dict(headers)))
+                with _reaching(origin):
+                    response = await _read_response_head(server)
+                if rules is not None and (location := _LOCATION.match(response)):
+                    rules.allow_redirect(origin, target, location[1].decode("latin-1"))
+                client[1].write(response)
+                await copy_stream(server[0], client[1])
+            else:
+                await join(client, server)
+
+    async def _connect(self, origin: WebOrigin) -> Streams:
+        """Connect to a server that the sandbox may reach, or to the worker's proxy if that leads there."""
+        proxy = self._web.proxy_for(origin)
+        address: str | None = origin.host
+        if not (self._web.is_mirror(origin) or origin in self._vendors):
+            with _reaching(origin):
+                address = await permitted_address(
+                    origin.host, origin.port, self._refused, by_proxy=bool(proxy)
+                )
+        if address is None:
+            remedy = "If it is a mirror, add its URL to CONVOY_SANDBOX_MIRRORS"
+            reason = f"'{origin.address}' is not a public web server. {remedy}"
+            raise _RefusalError(HTTPStatus.FORBIDDEN, reason)
+        with _reaching(origin):
+            async with asyncio.timeout(CONNECT_SECONDS):
+                if not proxy:
+                    return await asyncio.open_connection(address, origin.port)
+                scheme, host, port = WebOrigin.of(proxy)
+                context = self._certificates.as_client if scheme == "https" else None
+                return await asyncio.open_connection(host, port, ssl=context)
+
+    async def _tunnel(self, origin: WebOrigin) -> Streams:
+        """Return a connection that carries bytes to a server unchanged."""
+        reader, writer = await self._connect(origin)
+        if proxy := self._web.proxy_for(origin):
+            with contextlib.ExitStack() as on_error, _reaching(origin):
+                on_error.callback(writer.close)
+                writer.write(
+                    _encode(
+                        b"CONNECT", origin.address, [(b"Host", origin.address.encode()), *_proxy_login(proxy)]
+                    )
+                )
+                async with asyncio.timeout(CONNECT_SECONDS):
+                    status = (await reader.readuntil(_END_OF_HEAD)).partition(b" ")[2][:3].decode()
+                if status != "200":
+                    raise ConnectionError(f"the proxy has answered with status {status}")
+                on_error.pop_all()
+        return reader, writer
+
+    @contextlib.contextmanager
+    def _answering_refusals(self, client: Streams) -> Iterator[None]:
+        try:
+            yield
+        except (ValueError, h11.ProtocolError):
+            client[1].write(_response(HTTPStatus.BAD_REQUEST, "the request is malformed"))
+        except _RefusalError as refusal:
+            self._note_failure(refusal.reason)
+            client[1].write(_response(refusal.status, refusal.reason, as_json=refusal.as_json))
+
+    def _note_failure(self, reason: str) -> None:
+        reason = reason[:_MAX_REASON_CHARS]
+        if reason not in self._failures and len(self._failures) < _MAX_FAILURES:
+            self._failures.append(reason)
+
+
+@contextlib.contextmanager
+def _reaching(origin: WebOrigin) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, EOFError, ValueError) as error:
+        cause = str(error) or "timed out"
+        reason = f"can't connect to '{origin.address}': {cause}. Check HTTPS_PROXY and SSL_CERT_FILE"
+        raise _RefusalError(HTTPStatus.BAD_GATEWAY, reason) from error
+
+
+async def _read_request(client: Streams) -> h11.Request:
+    """Read the head of a request, and leave its body in the stream."""
+    head = await client[0].readuntil(_END_OF_HEAD)
+    parser = h11.Connection(h11.SERVER)
+    # Some clients send CONNECT without a Host header, which only HTTP/1.0 allows.
+    parser.receive_data(head.replace(b" HTTP/1.1\r\n", b" HTTP/1.0\r\n", 1))
+    request = parser.next_event()
+    if not isinstance(request, h11.Request):
+        raise ValueError(request)
+    return request
+
+
+async def _read_body(client: Streams, headers: dict[bytes, bytes]) -> bytes:
+    length = int(headers.get(b"content-length", 0))
+    if b"transfer-encoding" in headers or length > _MAX_BODY_BYTES:
+        raise _RefusalError(
+            HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+            "no large or chunked upload is forwarded to this server",
+        )
+    return await client[0].readexactly(length)
+
+
+async def _discard_body(client: Streams, headers: dict[bytes, bytes]) -> None:
+    """Read the body of a refused request. Most clients read no response until they have sent it."""
+    left = int(headers.get(b"content-length", 0))
+    while left > 0 and (chunk := await client[0].read(min(left, _MAX_BODY_BYTES))):
+        left -= len(chunk)
+
+
+async def _read_response_head(server: Streams) -> bytes:
+    """Read the head of the final response, and make it announce the end of the connection."""
+    while _INTERIM.match(head := await server[0].readuntil(_END_OF_HEAD)):
+        pass
+    return _CONNECTION.sub(b"", head.removesuffix(_END_OF_HEAD)) + b"\r\nConnection: close" + _END_OF_HEAD
+
+
+def _encode(method: bytes, target: str, headers: list[tuple[bytes, bytes]]) -> bytes:
+    return h11.Connection(h11.CLIENT).send(h11.Request(method=method, target=target, headers=headers))
+
+
+def _proxy_login(proxy: str) -> list[tuple[bytes, bytes]]:
+    return [(b"Proxy-Authorization", login.encode())] if (login := login_in(proxy)) else []
+
+
+def _response(status: HTTPStatus, reason: str, *, as_json: bool = False) -> bytes:
+    """Return a refusal. npm shows the field `error` of JSON; git, Go and Cargo show plain text."""
+    text = f"codeconvoy: {reason}"
+    body = (json.dumps({"error": text}) if as_json else text).encode() + b"\n"
+    head = (
+        f"HTTP/1.1 {status} {status.phrase}\r\nConnection: close\r\nContent-Length: {len(body)}\r\n"
+        f"Content-Type: {'application/json' if as_json else 'text/plain; charset=utf-8'}"
+    )
+    return head.encode() + _END_OF_HEAD + body

@@ -1,0 +1,107 @@
+"""Decides which new files of a checkout git would ignore, by its `.gitignore` files."""
+
+import os
+import re
+import tempfile
+from contextlib import ExitStack
+from functools import cached_property
+from pathlib import Path
+
+import pygit2
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.project import BUILD_FOLDER, JVM_STYLE_REPORT_FILE, REPORT_FILE
+from codeconvoy.workers.sandbox.places import place_for
+from codeconvoy.workers.snapshots.file_table import FileTable
+
+MAX_RULES_BYTES = 1024**2
+"""Bytes that are read of a `.gitignore` or `.gitattributes`."""
+_OF_TOOLS = "\n".join(gather(lambda ecosystem: ecosystem.generated))
+_GENERATED = f"""{_OF_TOOLS}
+.aider.chat.history.md
+.aider.input.history
+.aider.llm.history
+.aider.tags.cache*
+.DS_Store
+{REPORT_FILE}
+{JVM_STYLE_REPORT_FILE}
+{BUILD_FOLDER}/
+"""
+"""Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""
+_OF_PEOPLE = re.compile(r"(?:^venv|(?<![^/])node_modules)(?=/)")
+"""Folders of those rules in which a repository may also track files, such as fixtures."""
+_SPECIAL = re.compile(r"([\\*?\[])")
+_LITERAL_NEGATION = re.compile(rb"(?m)^(![^*?\[\n]*?)(?<!\\)([\w.\x80-\xff])")
+"""Up to the first character that may as well be in brackets."""
+
+
+def generated_rules(tracked: FileTable) -> str:
+    """Rules for what tools and agents leave behind: not every repository ignores it.
+
+    Args:
+        tracked: files of the repository. New files beside them are ignored only by its own rules.
+    """
+    paths = tracked.select(_looks_generated)
+    kept = {path[: match.end()] for path in paths for match in _OF_PEOPLE.finditer(path)}
+    literal = (_SPECIAL.sub(r"\\\1", folder) for folder in sorted(kept))
+    return _GENERATED + "".join(f"!/{folder}/\n" for folder in literal)
+
+
+def _looks_generated(path: str, entry: Entry) -> bool:
+    return path.startswith("venv/") or "node_modules/" in path
+
+
+def _with_wildcards(rules: bytes) -> bytes:
+    """Return the same rules, with a wildcard in each negation: after `dir/*` libgit2 drops those that have
+    none."""
+    return _LITERAL_NEGATION.sub(rb"\1[\2]", rules)
+
+
+def _as_text(path: str) -> str:
+    """pygit2 takes no path that is not UTF-8."""
+    return path.encode(errors="replace").decode()
+
+
+class IgnoreRules:
+    """Applies `generated_rules` and `.gitignore` files, and no rule of this machine. Close it after use."""
+
+    def __init__(self, tracked: FileTable) -> None:
+        self._tracked, self._cleanup = tracked, ExitStack()
+        self._unwritten: dict[str, bytes] = {}
+        self._folders = {"": False}
+        """Whether each directory is ignored that was asked about."""
+
+    def add(self, folder: str, rules: bytes) -> None:
+        self._unwritten[_as_text(folder)] = rules
+
+    def is_ignored(self, path: str, *, is_folder: bool = False) -> bool:
+        """Return whether git would ignore a file or directory. In an ignored directory nothing can be
+        exempt."""
+        parent = path.rpartition("/")[0]
+        if parent not in self._folders:
+            self._folders[parent] = self.is_ignored(parent, is_folder=True)
+        path, tree = _as_text(path), self._repository.workdir
+        if rules := self._unwritten.pop(_as_text(parent), None):
+            Path(tree, _as_text(parent), ".gitignore").write_bytes(_with_wildcards(rules))
+        if is_folder:  # libgit2 looks whether it is one
+            Path(tree, path).mkdir(exist_ok=True)
+        return self._folders[parent] or self._repository.path_is_ignored(path)
+
+    def close(self) -> None:
+        self._cleanup.close()
+
+    @cached_property
+    def _repository(self) -> pygit2.Repository:
+        """A repository with nothing but the rules. A listing without new files needs none."""
+        name = self._cleanup.enter_context(
+            tempfile.TemporaryDirectory(prefix="convoy-ignored-", dir=place_for(MAX_RULES_BYTES))
+        )
+        repository = Path(name, ".git")
+        for part in ("objects", "refs", "info"):
+            (repository / part).mkdir(parents=True)
+        (repository / "HEAD").write_text("ref: refs/heads/main\n")
+        (repository / "config").write_text(f"[core]\n\texcludesFile = {os.devnull}\n")
+        generated = os.fsencode(generated_rules(self._tracked))
+        (repository / "info" / "exclude").write_bytes(_with_wildcards(generated))
+        return pygit2.Repository(name)

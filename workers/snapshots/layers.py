@@ -1,0 +1,105 @@
+"""Keeps a snapshot's files on disk once, as the read-only lower layer of many checkouts."""
+
+import asyncio
+import os
+import weakref
+from collections import defaultdict
+from collections.abc import Container, Iterator
+from functools import cached_property
+from pathlib import Path
+
+from codeconvoy.workers.sandbox.content_file import ContentFile
+from codeconvoy.workers.sandbox.directory import Directory, set_owner
+from codeconvoy.workers.sandbox.launcher.places import CHECKOUT
+from codeconvoy.workers.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.snapshots.file_table import FileTable
+from codeconvoy.workers.snapshots.file_times import write_files
+from codeconvoy.workers.snapshots.git_index import GitIndex
+from codeconvoy.workers.snapshots.path_rules import parents_of
+
+_KEPT = 2
+"""Layers for one base commit, so that checks before and after a large change don't evict each other's."""
+_MAX_DIFFERENCE = 0.25
+"""A snapshot that differs from each layer in more than this share of its files gets a new one."""
+_SELDOM_READ = (".po", ".mo", ".png", ".jpg", ".gif", ".svg", ".ico", ".woff", ".woff2")
+
+
+class Layer:
+    """The files of one snapshot. They never change, and stay on disk while this object exists."""
+
+    def __init__(
+        self,
+        parent: Path,
+        files: FileTable,
+        committed: FileTable,
+        contents: ContentFile,
+        owner: os.stat_result,
+    ) -> None:
+        """Write the files.
+
+        Args:
+            parent: the directory of all layers.
+            files: the entries as they are on disk.
+            committed: the entries as git stores them.
+            contents: the contents of `files`.
+            owner: the status of a file of the sandboxes' user.
+        """
+        scratch = ScratchDirectory(parent)
+        weakref.finalize(self, scratch.remove_in_background)
+        self.root = scratch.path
+        """The directory to mount. It is laid out like the files of a sandbox."""
+        self.path, self.files = self.root / CHECKOUT, files
+        self.path.mkdir()
+        set_owner(self.path, owner)
+        with Directory(self.path) as directory:
+            self.index = GitIndex(committed, write_files(directory, files, contents, committed.changes))
+        self.by_folder: dict[str, list[str]] = {}
+        """The paths of the files that each folder holds directly."""
+        for path in files:
+            self.by_folder.setdefault(path.rpartition("/")[0], []).append(path)
+        self._subfolders = defaultdict[str, list[str]](list)
+        for folder in {parent for paths in self.by_folder.values() for parent in parents_of(paths[0])}:
+            self._subfolders[folder.rpartition("/")[0]].append(folder)
+
+    @cached_property
+    def ranked_folders(self) -> list[str]:
+        """The folders that hold files, beginning with those in which an agent is most likely to read."""
+        return sorted(self.by_folder, key=lambda folder: -sum(map(_interest, self.by_folder[folder])))
+
+    def files_outside(self, excluded: Container[str]) -> Iterator[str]:
+        """Yield the files that are neither excluded nor in an excluded folder."""
+        waiting = [""]
+        while waiting:
+            folder = waiting.pop()
+            yield from (path for path in self.by_folder.get(folder, ()) if path not in excluded)
+            waiting += (path for path in self._subfolders.get(folder, ()) if path not in excluded)
+
+
+def _interest(path: str) -> int:
+    return 0 if path.endswith(_SELDOM_READ) else 1
+
+
+class Layers:
+    """The layers for the snapshots that build on one commit."""
+
+    def __init__(self, parent: Path) -> None:
+        self._parent, self._lock = parent, asyncio.Lock()
+        self._kept: list[Layer] = []
+        self.can_mount = True
+        """False after the kernel has refused one of them."""
+
+    async def near(
+        self, files: FileTable, committed: FileTable, contents: ContentFile, owner: os.stat_result
+    ) -> Layer:
+        """Return a layer that differs little from these files. The arguments are those of `Layer`."""
+        async with self._lock:
+            for layer in self._kept:
+                if len(files.since(layer.files)) <= _MAX_DIFFERENCE * len(files):
+                    return layer
+            layer = await asyncio.to_thread(Layer, self._parent, files, committed, contents, owner)
+            self._kept = [layer, *self._kept][:_KEPT]
+            return layer
+
+    def give_up(self) -> None:
+        """Remove the layers, because they can't be mounted."""
+        self._kept, self.can_mount = [], False

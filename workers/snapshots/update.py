@@ -1,0 +1,151 @@
+"""Plans how a checkout gets from its snapshot to a newer one, with the program's edits on top."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.paths import is_normal
+from codeconvoy.workers.git.attributes import Attributes, names_above
+from codeconvoy.workers.merge.markers import OTHERS, YOURS, aside_of, has_conflict, original_of
+from codeconvoy.workers.merge.standalone import mark_conflicts
+from codeconvoy.workers.merge.three_way import (
+    Clash,
+    MergedTree,
+    merge_by_structure,
+    merge_trees,
+    needed_contents,
+    unite,
+)
+from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+
+@dataclass(frozen=True, slots=True)
+class FileChange:
+    """A file that differs from the checkout's snapshot. A renamed file is deleted and created."""
+
+    path: str
+    before: Entry | None
+    """The file's entry in the snapshot; None if it has none."""
+    after: Entry | None
+    content: bytes | None
+    """The new content; None if the file is deleted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """The writes that bring a checkout to a newer snapshot."""
+
+    tree: SnapshotTree
+    """The newer snapshot."""
+    files: dict[str, Entry | None] = field(default_factory=dict)
+    """The new entry of each path, or None to remove it. The contents are stored with the tree's."""
+    merged: list[str] = field(default_factory=list)
+    """Files with edits of both sides."""
+    conflicts: dict[str, str] = field(default_factory=dict)
+    """Files that both sides have changed and git can't merge, with the reason."""
+    to_confirm: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """See `MergedFile.to_confirm`; by path."""
+    refusals: dict[str, str] = field(default_factory=dict)
+    """The conflicts that git has merged into a broken file. Their markers don't show the reason."""
+
+
+def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
+    files: dict[str, Entry | None] = {}
+    for edit in edits:
+        files[edit.path] = None
+        if edit.after is not None and edit.content is not None:
+            tree.contents.add(edit.after.blob, edit.content)
+            files[edit.path] = edit.after
+    return tree.changed(files)
+
+
+def plan_move(
+    old: SnapshotTree, new: SnapshotTree, edits: Mapping[str, FileChange], all_rules: bool = False
+) -> Move:
+    """Merge a program's edits with the changes of others.
+
+    Args:
+        old: the snapshot that the checkout holds.
+        new: a newer one.
+        edits: the program's edits, by path.
+        all_rules: also use the rules that need a check, since the program will read the result.
+    """
+    moved = set(new.files.since(old.files))
+    # No program's edit has such a path, and libgit2 would refuse some of them.
+    unlisted = {path: new.files.get(path) for path in moved if not is_normal(path)}
+    paths = (moved - unlisted.keys()) | edits.keys()
+    base = {path: old.files[path] for path in paths if path in old.files}
+    others = {path: new.files[path] for path in paths if path in new.files}
+    mine = {path: entry for path, entry in base.items() if path not in edits}
+    mine |= {path: edit.after for path, edit in edits.items() if edit.after is not None}
+    edited = {
+        edit.after.blob: edit.content for edit in edits.values() if edit.after and edit.content is not None
+    }
+
+    def read(blob: str) -> bytes:
+        if blob in edited:
+            return edited[blob]
+        return (new if blob in new.contents else old).contents.read(blob)
+
+    tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
+    if tree.clashes:
+        tree = merge_by_structure(_unite(tree, new), is_checked_later=all_rules)
+    move, wanted = Move(new, unlisted), dict(tree.files)
+    for file in tree.merged:
+        move.merged.append(file.path)
+        new.contents.add(wanted[file.path].blob, file.content)
+        if against := objections(file.path, file.content, file.sides):
+            clash = Clash(file.path, "; ".join(against), file.sides, wanted[file.path].mode)
+            move.refusals[file.path] = clash.reason
+            _resolve(clash, move, wanted, mine)
+        elif file.to_confirm:
+            move.to_confirm[file.path] = file.to_confirm
+    for clash in tree.clashes:
+        _resolve(clash, move, wanted, mine)
+    _separate(move, wanted, mine)
+    for path in paths | wanted.keys():
+        if wanted.get(path) != mine.get(path):
+            entry = wanted.get(path)
+            move.files[path] = entry
+            if entry is not None and entry.blob not in new.contents:  # the program's, under another name
+                new.contents.add(entry.blob, read(entry.blob))
+    return move
+
+
+def _unite(merged: MergedTree, new: SnapshotTree) -> MergedTree:
+    """Merge the files that have `merge=union` in the snapshot's `.gitattributes`."""
+    names = names_above(clash.path for clash in merged.clashes)
+    with Attributes(
+        {name: new.contents.read(new.files[name].blob) for name in names if name in new.files}
+    ) as attributes:
+        return unite(merged, attributes.is_union)
+
+
+def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:
+    """Set aside the program's side of each path that is a file on one side and a directory on the other."""
+    folders = {str(parent) for path in wanted for parent in PurePosixPath(path).parents}
+    for path in folders & wanted.keys():
+        below = [name for name in wanted if name.startswith(f"{path}/")]
+        for name in [path] if path in mine else below:
+            wanted[aside_of(original_of(name) or name, path)] = wanted.pop(name)
+        move.conflicts[path] = "one side made it a directory"
+
+
+def _resolve(clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:
+    """Choose the content of a conflicting file: both sides between markers, or else that of the others."""
+    path, sides = clash.path, clash.sides
+    move.conflicts[path] = clash.reason
+    if sides is not None and sides.ours is not None and sides.theirs is not None:
+        content = mark_conflicts(sides.base, sides.theirs, sides.ours, (YOURS, OTHERS))
+        if has_conflict(content):
+            wanted[path] = Entry(blob=blob_id(content), mode=clash.mode)
+            move.tree.contents.add(wanted[path].blob, content)
+            return
+    wanted.pop(path, None)
+    if path in move.tree.files:
+        wanted[path] = move.tree.files[path]
+    if path in mine and mine[path] != wanted.get(path):
+        wanted[aside_of(path)] = mine[path]

@@ -1,1 +1,0 @@
-"""Runs a project's checks, tests and hooks. `executor` does the tasks of the service role `runner`."""

@@ -1,1 +1,0 @@
-"""Runs one command of a project in a sandbox, and reads its result."""

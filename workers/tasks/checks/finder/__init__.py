@@ -1,1 +1,0 @@
-"""Runs the finder of a campaign, and reads the problems that it lists."""

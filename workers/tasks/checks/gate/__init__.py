@@ -1,1 +1,0 @@
-"""The gate: checks queued proposals together, and lands those that pass. Begin with `gate`."""

@@ -1,0 +1,93 @@
+"""Stores the whole output of the `prepare`, checks and tests that a round has run, for `convoy output`.
+
+It is stored on `results` like a draft, in parts and for as long, but under an id of its own.
+"""
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import Refused, Unavailable
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.proposals import StoredResult, Void
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.runtime.projection.protocol import Records
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+STORE_SECONDS = 60.0
+REPORT_SECONDS = 10.0
+CANCELLED_SECONDS = 3.0
+"""The time to store the output of a cancelled task: its worker may be shutting down."""
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class CommandOutputs:
+    """Writes the command logs of a worker's tasks, without secrets."""
+
+    writer: ProposalWriter
+    redact: Redact
+
+    def counting_installs(self, task: Task) -> CommandLog:
+        """Return a log that reports each run of `prepare` to a task's job. Only `recording` stores one."""
+        return CommandLog(on_prepare=partial(self._report_prepare, task))
+
+    @asynccontextmanager
+    async def recording(self, task: Task) -> AsyncIterator[CommandLog]:
+        clock = asyncio.get_running_loop().time
+        ends = clock() + task.deadline_seconds
+        log = self.counting_installs(task)
+        seconds = STORE_SECONDS
+        try:
+            yield log
+        except asyncio.CancelledError:
+            seconds = CANCELLED_SECONDS
+            raise
+        finally:
+            # The round's result must be back before its deadline.
+            seconds = min(seconds, max((ends - clock()) / 2, CANCELLED_SECONDS))
+            try:
+                async with asyncio.timeout(seconds):
+                    await self._store(task, log)
+            except (Refused, Unavailable, TimeoutError) as error:  # the round's result still counts
+                logger.warning("the output of task %s was not stored: %r", task.task_id, error)
+
+    async def _report_prepare(self, task: Task, reason: str) -> None:
+        try:
+            async with asyncio.timeout(REPORT_SECONDS):
+                await self.writer.report_prepare(
+                    task, self.redact(reason), is_gate=kind_of(task.work).is_shared
+                )
+        except (Refused, Unavailable, TimeoutError) as error:  # the reason is in the output, too
+            logger.warning("a run of prepare was not reported to job %s: %r", task.job_id, error)
+
+    async def _store(self, task: Task, log: CommandLog) -> None:
+        text, runs = await asyncio.to_thread(log.cleaned, self.redact)
+        if text:
+            output_id = _output_id(task.task_id, task.round, is_gate=kind_of(task.work).is_shared)
+            header = self.writer.further(task, output_id, Void(reason="the output of commands"))
+            await self.writer.store_draft(
+                StoredResult(proposal=header, is_draft=True, output=text, runs=runs)
+            )
+
+
+async def read_output(records: Records, task_id: str, round_: int) -> str:
+    """Return the output of a round; empty if it has run no command, has not ended, or has expired."""
+    logs = [await read_log(records, task_id, round_, is_gate=is_gate) for is_gate in (False, True)]
+    return "".join(stored.output for stored in logs if stored is not None)
+
+
+async def read_log(records: Records, task_id: str, round_: int, *, is_gate: bool) -> StoredResult | None:
+    """Return the output that a round's worker, or the gate, has stored."""
+    return await records.draft(_output_id(task_id, round_, is_gate=is_gate))
+
+
+def _output_id(task_id: str, round_: int, *, is_gate: bool) -> str:
+    return ids.derived("gate output" if is_gate else "output", task_id, round_)

@@ -1,0 +1,91 @@
+"""Merges a kept change into the newest snapshot of a workspace, without its author."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
+from codeconvoy.workers.snapshots.draft_rebase import edits_between, merge_edits
+from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange
+
+_NAMED_FILES = 5
+
+
+@dataclass(frozen=True, slots=True)
+class MergedChange:
+    """A kept change on the newest snapshot."""
+
+    proposed: Proposed
+    """Its edits, with markers in the conflicting files."""
+    conflicts: Sequence[str]
+    old: SnapshotTree
+    """The snapshot on which the change had landed."""
+    new: SnapshotTree
+
+
+async def merge_change(
+    workspaces: Workspaces, snapshots: Snapshots, task: Task, carried: CarriedChange
+) -> MergedChange:
+    """Merge a change as a retry's draft is merged. It keeps its author and its commit message.
+
+    Raises:
+        AgentError, BadInput, Unavailable: a snapshot can't be read.
+    """
+    (change,) = await workspaces.changes(carried.workspace, carried.change - 1, carried.change)
+    old = await snapshots.read(carried.workspace, change.number - 1)
+    edited = await snapshots.read(carried.workspace, change.number)
+    newest = (await workspaces.snapshot(task.workspace, (), task.after)).number
+    new = await snapshots.read(task.workspace, newest)
+    wanted = set(carried.paths)
+    edits = [edit for edit in await asyncio.to_thread(edits_between, old, edited) if edit.path in wanted]
+    move, merged = await asyncio.to_thread(merge_edits, edits, old, new)
+    message = change.summary if change.commit else change.message
+    proposed = Proposed(
+        snapshot=newest,
+        began=newest,
+        edits=tuple([await _edit_of(workspaces, task.workspace, edit) for edit in merged]),
+        # Reviewers and the rules of its own job have accepted the change.
+        terms=replace(task.terms, hold=False, quota=None, protect=(), may_be_slow=True),
+        result=Worked(delivered=carried.delivered),
+        agent_id=change.agent_id,
+        role=change.role,
+        summary=change.summary,
+        message=message,
+        weakened=change.weakened,
+    )
+    return MergedChange(proposed, sorted(move.conflicts), old, new)
+
+
+async def carry_change(
+    workspaces: Workspaces, snapshots: Snapshots, task: Task, carried: CarriedChange
+) -> Proposed:
+    """Return the proposal that lands a kept change again.
+
+    Raises:
+        AgentError: it conflicts, so its author is needed.
+    """
+    merged = await merge_change(workspaces, snapshots, task, carried)
+    if merged.conflicts:
+        raise AgentError(f"it conflicts in {first_names(merged.conflicts, _NAMED_FILES)}")
+    return merged.proposed
+
+
+async def _edit_of(workspaces: Workspaces, workspace: str, change: FileChange) -> Edit:
+    versions = await workspaces.versions(workspace, change.path)
+    offsets = (version.offset for version in reversed(versions) if version.entry == change.before)
+    return Edit(
+        path=change.path,
+        base=change.before,
+        result=change.after,
+        found_at=next(offsets, IN_GIT),
+        content=change.content,
+    )

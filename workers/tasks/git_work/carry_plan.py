@@ -1,0 +1,196 @@
+"""Lists the changes that a job has to carry into its workspace, each with its author."""
+
+import asyncio
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import accumulate
+
+import msgspec
+
+from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.workers.git.new_commits import describe_new_commits
+from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
+from codeconvoy.workers.runtime.projection.job_search import with_families
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.tasks.git_work.kept_changes import KeptChange, KeptChanges, in_flight, is_displacement
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+MAX_PLAN_BYTES = 500_000
+"""The room for the list in a record of the job's log."""
+_PROJECTION_SECONDS = 10.0
+
+
+async def read_jobs(access: WorkspaceAccess, task: Task, workspace: str) -> Sequence[JobState]:
+    """Return the open jobs, and those of a workspace and of all whose changes were carried into it.
+
+    Wait until the projection shows what the task's own job has done so far.
+    """
+    jobs = access.jobs
+    if jobs is None:
+        return ()
+
+    async def look() -> bool | None:
+        job = await jobs.job(task.job_id)
+        return True if job is not None and task.task_id in job.tasks else None
+
+    await wait_for(look, _PROJECTION_SECONDS)
+    prefixes = set()
+    while workspace and (view := await access.workspaces.view(workspace)) is not None:
+        changes = await access.workspaces.changes(workspace)
+        prefixes.add(by_workspace(workspace))
+        prefixes.update(
+            SUMMARY + change.job_id for change in changes if change.job_id
+        )  # it may have moved on
+        workspace = view.base.follows if view.base.carried_by else ""
+    return await with_families(jobs, await jobs.recent(ended=0), prefixes)
+
+
+async def add_carry_plan(
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    view: WorkspaceView,
+    result: Imported,
+) -> Imported:
+    """Add to the result of an import what its job has to do for the kept changes."""
+    changes = await access.workspaces.changes(view.name, 0, view.changes)
+    is_mended = bool(work.check_failure) and view.name == task.workspace
+    needs_check = not is_mended and _awaits_check(view, changes)
+    if not (view.base.carried_by or is_mended or any(is_displacement(view.name, one) for one in changes)):
+        return msgspec.structs.replace(result, needs_check=needs_check)
+    await _wait_for_opener(access, task, view)
+    jobs = await read_jobs(access, task, view.name)
+    kept_changes = KeptChanges(access, source, jobs)
+    taken = set(in_flight(jobs, view.name))
+    lacking = [rest for kept in await kept_changes.lacking(view) if (rest := kept.without(taken)).paths]
+    planner = _Planner(source, view.base.ref, jobs)
+    carried = await asyncio.to_thread(lambda: [planner.carry(kept) for kept in lacking])
+    if is_mended and not carried:
+        pending = await kept_changes.pending(view)
+        carried = await asyncio.to_thread(planner.mend, pending, work.check_failure)
+    sizes = accumulate(len(msgspec.msgpack.encode(change)) for change in carried)
+    listed = max(1, len([size for size in sizes if size <= MAX_PLAN_BYTES]))
+    return msgspec.structs.replace(
+        result, carried=tuple(carried[:listed]), unlisted=len(carried[listed:]), needs_check=needs_check
+    )
+
+
+def _awaits_check(view: WorkspaceView, changes: Sequence[Change]) -> bool:
+    """Return whether work has passed the gate, and only commits of the ref have come since."""
+    if view.gate.green is None or all(change.commit for change in changes):
+        return False
+    later = changes[view.gate.green :]
+    return bool(later) and all(change.commit and change.taken_from != view.base.branch for change in later)
+
+
+async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceView) -> None:
+    """Wait until the job that has opened a workspace shows what it carries, so none is carried twice."""
+    jobs = access.jobs
+    opener = view.base.carried_by
+    if jobs is None or opener in ("", task.job_id):
+        return
+
+    async def look() -> bool | None:
+        job = await jobs.job(opener)
+        is_there = job is not None and job.spec is not None and job.spec.workspace == view.name
+        return True if job is None or job.ended or (is_there and job.imported is not None) else None
+
+    await wait_for(look, _PROJECTION_SECONDS)
+
+
+@dataclass(frozen=True)
+class _Planner:
+    """Finds the authors of changes among the tasks of these jobs."""
+
+    source: Source
+    ref: str
+    jobs: Sequence[JobState]
+    """The latest job comes first."""
+
+    def carry(self, kept: KeptChange) -> CarriedChange:
+        change = kept.change
+        known = [earlier.commit for earlier in kept.history[: change.number] if earlier.commit]
+        cause = describe_new_commits(
+            self.source.repo, self.ref, self.source.commit, [kept.view.base.commit, *known], kept.paths
+        )
+        carried = CarriedChange(
+            workspace=kept.view.name,
+            change=change.number,
+            paths=tuple(sorted(kept.paths)),
+            job_id=change.job_id,
+            author=TaskSpec(role=self._last_role(kept), goal=change.message or change.summary),
+            cause=cause,
+        )
+        if (made := self._tasks.get(change.task_id)) is None:
+            return carried
+        job_id = made.task.carried.job_id if made.task.carried else made.task.job_id
+        latest = self._goals.get(made.task.goal_id, made).task
+        author = latest.carried.author if latest.carried else _spec_of(latest)
+        if kind_of(latest.work).takes_messages:  # another role may have taken it over
+            author = msgspec.structs.replace(author, role=latest.role)
+        return msgspec.structs.replace(
+            carried,
+            job_id=job_id,
+            author=author,
+            continues=(latest.task_id, *latest.continues),
+            messages=latest.messages or (latest.carried.messages if latest.carried else ()),
+        )
+
+    def mend(self, pending: Sequence[KeptChange], output: str) -> list[CarriedChange]:
+        """Return the task of the author whose files a failed check names, or else of the last author."""
+        authored = [kept for kept in pending if kept.change.task_id in self._tasks]
+        named = [kept for kept in authored if any(_is_named(path, output) for path in kept.paths)]
+        if not authored:
+            return []
+        carried = self.carry((named or authored)[-1])
+        cause = f"{carried.cause}\n\nOn top of these commits, the project's check fails:\n\n{output}"
+        return [msgspec.structs.replace(carried, change=NO_CHANGE, paths=(), cause=cause)]
+
+    def _last_role(self, kept: KeptChange) -> str:
+        """Return the role that adapts a person's change: that of the last goal; empty if there is none."""
+        states = filter(None, (self._tasks.get(change.task_id) for change in reversed(kept.history)))
+        specs = (
+            state.task.carried.author if state.task.carried else _spec_of(state.task) for state in states
+        )
+        return next((spec.role for spec in specs if not spec.path), "")
+
+    @cached_property
+    def _tasks(self) -> dict[str, TaskState]:
+        """The author of each task id that a change can have. A tester's files belong to its unit's author."""
+        authors: dict[str, TaskState] = {}
+        for job, state in self._states():
+            unit = job.units[state.unit]
+            is_author = state.task.task_id in unit.authors
+            if unit.authors:
+                author = state if is_author else job.tasks[unit.authors[0]]
+                authors |= dict.fromkeys((state.task.task_id, state.task.rescue_id), author)
+        return authors
+
+    @cached_property
+    def _goals(self) -> dict[str, TaskState]:
+        """The last finished task of each goal. Its conversation knows all of the goal's changes."""
+        return {state.task.goal_id: state for _, state in self._states() if state.status is TaskStatus.DONE}
+
+    def _states(self) -> Iterator[tuple[JobState, TaskState]]:
+        for job in reversed(self.jobs):
+            yield from ((job, state) for state in job.tasks.values() if state.unit)
+
+
+def _is_named(path: str, output: str) -> bool:
+    return re.search(rf"(?<![\w.-]){re.escape(path)}(?![\w-])", output) is not None
+
+
+def _spec_of(task: Task) -> TaskSpec:
+    return TaskSpec(
+        role=task.role, path=task.path, goal=task.goal, also=task.also, writes=task.writes, reads=task.reads
+    )

@@ -1,0 +1,270 @@
+"""Chooses the workspace of a job that names none: its owner's last one for its ref, or a new one.
+
+The workspaces of a ref are numbered without gaps: NAME, NAME-2, NAME-3. Workers that choose at the same time
+therefore open the same next one, and the log decides whose base it gets. The kept changes of the last one
+are then carried into it. If the last of these is somebody else's, an owner gets NAME-OWNER, NAME-OWNER-2.
+"""
+
+import asyncio
+from collections.abc import Container, Iterator, Sequence
+from contextlib import suppress
+from itertools import count
+from typing import NamedTuple
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job_spec import workspace_for, workspace_of_owner
+from codeconvoy.schemas.proposals import WorkspaceAdopted
+from codeconvoy.schemas.tasks import ImportWork, PublishWork, Task
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.lifetime import why_discarded, why_not_pending, why_outdated, why_unfit
+from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.source import Source, ref_name
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
+from codeconvoy.workers.tasks.git_work.enter_workspace import (
+    Entered,
+    RefConflict,
+    enter_workspace,
+    open_workspace,
+)
+from codeconvoy.workers.tasks.git_work.kept_changes import KeptChanges
+from codeconvoy.workers.tasks.git_work.ownership import owned_by, owner_of, why_red, with_successors
+from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
+from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of
+from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+
+_TRIES = 20
+"""Workspaces that jobs with other settings may open first."""
+
+
+class _Candidates(NamedTuple):
+    """The workspaces of a ref, as one job sees them."""
+
+    own: list[WorkspaceView]
+    """Those that the job may continue, the oldest first."""
+    next_name: str
+    owner: str | None
+    why_foreign: str
+    """Whose the last one is, if none is the job's own."""
+
+
+async def choose_workspace(
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    asked: Base,
+    remote: PullRequestRemote | None = None,
+) -> Entered:
+    """Enter the last workspace of the job's ref if its work is pending, or else open the next one.
+
+    The first workspace is named `task.workspace`, and a new one gets the base `asked`. There is a `remote` if
+    the job has a pull request.
+
+    Raises:
+        BadInput: the branch that the job names can't be used.
+        Unavailable: the repository or the projection can't be read.
+    """
+    ref = f"commit {asked.commit[:12]}" if asked.ref == asked.commit else asked.ref
+    if work.is_again and (stayed := await _stay(access, task, work, source, asked)) is not None:
+        return stayed
+    for _ in range(_TRIES):
+        known, name, owner, why_foreign = await _find_candidates(access, task, work, source, asked)
+        last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
+        if work.is_again and not _inherits(last, known, task.workspace):  # its work would be left behind
+            return Entered(await access.view(task.workspace), "")
+        if last is not None and owner and owner_of(last, known) is None:
+            await access.record(access.writer.ownerless(last.name, "", WorkspaceAdopted(owner=owner)))
+            continue  # another owner may have been first
+        reason = why_foreign or f"no earlier job has work pending on {work.branch or ref}"
+        is_stranger = not (owner or work.is_again or work.earlier_workspace)
+        if last is not None and is_stranger and (red := await why_red(access, last.name, work)):
+            reason = red
+            last = None
+        carries = False
+        if last is not None and remote is not None and (over := await remote.why_over(last)):
+            reason = over
+        elif last is not None:
+            if remote is not None and remote.is_local and branch_tip(source, last.base.branch) is not None:
+                await remote.pull(last)
+            continued = await _continue(access, task, last.name, work, source, asked)
+            if isinstance(continued, Entered):
+                return continued
+            reason = continued
+            carries = work.follows_ref and await _leave(access, task, last.name, known, source)
+        taken = remote.branches if remote else ()
+        branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
+        base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "")
+        base = msgspec.structs.replace(base, carried_by=task.job_id if carries else "", owner=owner)
+        if (await open_workspace(access, name, base, source)).base == base:
+            entered = await enter_workspace(access, _moved(task, name), work, source, base)
+            kept = f", with the kept work of {last.base.branch}" if last and carries else ""
+            return entered._replace(start=f"starts {branch} from {ref}{kept}: {reason}")
+    raise Unavailable("git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again")
+
+
+async def _stay(
+    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, asked: Base
+) -> Entered | None:
+    """Bring a running job's own workspace up to the ref. Return None if its work has to be carried."""
+    view, tip = await read_branch(access, task.workspace, source)
+    if tip is None and view.published is not None and view.published.change:
+        return Entered(view, "")  # the user has deleted the branch, and the job's end writes it again
+    if work.branch or _has_pull_request(view):
+        return await enter_workspace(access, task, work, source, asked)
+    lineage = await access.lineage(view, source)
+    if work.check_failure:
+        return None
+    if await asyncio.to_thread(why_outdated, source.repo, view.base, lineage, tip, source.commit):
+        return None
+    with suppress(RefConflict):
+        return await enter_workspace(access, task, work, source, asked, is_replaceable=True)
+    return None
+
+
+def _inherits(last: WorkspaceView | None, known: Sequence[WorkspaceView], name: str) -> bool:
+    """Return whether the kept changes of a workspace are carried, in the end, into the last one."""
+    by_name = {view.name: view for view in known}
+    while last is not None and last.name != name:
+        last = by_name.get(last.base.follows) if last.base.carried_by else None
+    return last is not None
+
+
+async def _leave(
+    access: WorkspaceAccess, task: Task, name: str, known: Sequence[WorkspaceView], source: Source
+) -> bool:
+    """Return whether a workspace has kept changes, or may get some. Its branch stays, with all of them."""
+    jobs = await read_jobs(access, task, name)
+    task = _moved(task, name)
+    view, tip = await read_branch(access, name, source)
+    with suppress(BadInput):  # it was reset to a commit of the ref, which adds no work
+        await take_in_branch(access, task, view, source, tip)
+    view = await access.view(view.name)
+    if not await KeptChanges(access, source, jobs).pending(view):
+        in_use = {job.spec.workspace for job in jobs if job.spec and job.imported and not job.ended}
+        return any(_inherits(view, known, workspace) for workspace in in_use)
+    await access.withdraw_conflicts(source, await access.lineage(view, source), source.commit)
+    green = view.gate.green
+    if green is not None and green > (view.published.change if view.published else 0):
+        with suppress(BadInput):  # the changes are carried from the log
+            published = await publish_changes(access, task, PublishWork(is_interim=True))
+            task_id = ids.derived("leave", task.task_id, task.round, green)
+            await access.record(access.writer.ownerless(view.name, task_id, published))
+    return True
+
+
+def _has_pull_request(view: WorkspaceView) -> bool:
+    return bool(link_of(view).commit)
+
+
+async def _continue(
+    access: WorkspaceAccess, task: Task, name: str, work: ImportWork, source: Source, asked: Base
+) -> Entered | str:
+    """Enter a workspace, or return the reason why the job needs a new one."""
+    view, tip = await read_branch(access, name, source)
+    if work.check_failure and name == task.workspace:
+        return f"{view.base.branch} fails the check with the new commits of {asked.ref}"
+    task = _moved(task, name)
+    if work.branch and tip is not None and not contains(source.repo, source.commit, tip):
+        # A new workspace would have to overwrite the commits of the branch that the job names.
+        return await enter_workspace(access, task, work, source, asked)
+    if work.needs_gate and view.base.gate is None:
+        return f"a campaign needs a gate, and {view.base.branch} has none"
+    lineage = await access.lineage(view, source)
+    # A pull request keeps its branch, so a conflict is resolved by a merge.
+    merges = work.follows_ref and _has_pull_request(view)
+    over = await asyncio.to_thread(why_not_pending, source.repo, view.base, lineage, tip, source.commit)
+    if not over:
+        over = await asyncio.to_thread(
+            why_outdated, source.repo, view.base, lineage, tip, source.commit, merges
+        )
+    if not over and view.published is not None and view.published.red_branch:
+        red_tip = await asyncio.to_thread(branch_tip, source, view.published.red_branch)
+        kept = (source.commit, *filter(None, [tip]))
+        over = await asyncio.to_thread(why_discarded, source.repo, lineage, red_tip, kept)
+    if reason := over or why_unfit(view.base, asked):
+        return reason
+    try:
+        return await enter_workspace(access, task, work, source, asked, is_replaceable=not merges)
+    except RefConflict as conflict:  # with work that is not on the branch yet
+        return conflict.reason
+
+
+async def _find_candidates(
+    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, asked: Base
+) -> _Candidates:
+    """Find the workspaces that a job may continue, and the name of the next one.
+
+    The first workspace of a ref is named after the ref as its job spelled it, such as `HEAD`.
+    """
+    stem = workspace_for(asked.repository, asked.ref)
+    spelled = stem if work.is_again else task.workspace
+    spellings = dict.fromkeys((workspace_for(asked.repository, "HEAD"), spelled))
+    known: list[WorkspaceView] = []
+
+    async def is_used(name: str) -> bool:
+        await access.workspaces.catch_up(name)
+        view = await access.workspaces.view(name)
+        if view is not None and await asyncio.to_thread(ref_name, source, view.base.ref) == asked.ref:
+            known.append(view)
+        return view is not None or await access.workspaces.is_forgotten(name)
+
+    async def first_unused(first: str) -> str:
+        names = _numbered(first, "-")
+        name = next(names)
+        while await is_used(name):
+            name = next(names)
+        return name
+
+    unused = [name for name in spellings if name != stem and not await is_used(name)]
+    following = await first_unused(stem)
+    if not known and task.workspace in unused:
+        following = task.workspace
+    # A job without an owner stays with the result that it continues, which may have been adopted since.
+    origin = task.workspace if work.is_again else work.earlier_workspace
+    earlier = await access.workspaces.view(origin) if origin and not task.owner else None
+    owner = task.owner if earlier is None else owner_of(earlier, known)
+    if owner:
+        own_stem = workspace_of_owner(stem, owner)
+        is_taken = bool(known) and known[-1] not in owned_by(owner, known, may_adopt=work.may_adopt)
+        if (own_name := await first_unused(own_stem)) != own_stem or is_taken:
+            following = own_name
+    own = owned_by(owner or "", known, may_adopt=work.may_adopt)
+    if not owner:
+        own = with_successors(origin, own) or own
+    if earlier is not None and owner == "" and not (work.check or work.is_again):
+        # A stranger's job may have carried the result away and failed. No check would notice that here.
+        while own and own[-1].name != origin and await why_red(access, own[-1].name, work):
+            own.pop()
+    why_foreign = ""
+    if known and not own:
+        other = owner_of(known[-1], known) or "jobs without an owner"
+        why_foreign = f"{known[-1].base.branch} belongs to {other}"
+    return _Candidates(own, following, owner, why_foreign)
+
+
+def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:
+    """Return the workspace that a job may continue. Earlier versions kept one for each spelling of a ref."""
+    if not any(view.base.follows or view.base.owner is not None for view in known):
+        known = [view for view in known if view.name == spelled] or known
+    return known[-1] if known else None
+
+
+def _unused_branch(source: Source, workspace: str, taken: Container[str]) -> str:
+    """Name the branch of a new workspace. Another fleet, or one whose log is gone, may have used the name."""
+    names = _numbered(f"convoy/{workspace}", ".")
+    return next(name for name in names if name not in taken and branch_tip(source, name) is None)
+
+
+def _numbered(stem: str, separator: str) -> Iterator[str]:
+    yield stem
+    yield from (f"{stem}{separator}{number}" for number in count(2))
+
+
+def _moved(task: Task, workspace: str) -> Task:
+    return msgspec.structs.replace(task, workspace=workspace)

@@ -1,0 +1,80 @@
+"""Begins a job that has a pull request. All that could refuse its push is checked before an agent is paid."""
+
+import asyncio
+from dataclasses import replace
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
+from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace, take_in_ref
+from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
+
+
+async def enter_for_pull_request(
+    remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base
+) -> Entered:
+    """Enter the job's workspace, with what was merged into the base and pushed to the pull request.
+
+    Raises:
+        BadInput: a right is missing, the branch may not be pushed, or the named workspace's pull request has
+            ended.
+        Unavailable: a server can't be reached.
+    """
+    await remote.check_rights(asked.branch)
+    if work.chooses_workspace:
+        source = remote.newest_source
+        asked = msgspec.structs.replace(asked, commit=source.commit)
+        view, start, _ = await choose_workspace(remote.access, task, work, source, asked, remote)
+        entered = Entered(view, start + _describe_ref(remote, asked.ref), source.commit)
+    else:
+        entered = await _enter_named(remote, task, work, asked)
+    view = entered.view
+    await remote.pull(view)  # the remote may have a branch of that name with other commits
+    tip = await asyncio.to_thread(branch_tip, remote.source, view.base.branch)
+    for commit in dict.fromkeys(filter(None, (entered.commit, tip))):
+        await remote.check_branch(view, commit)
+    only_pushed = "; the remote is not on a forge with a token, so the branch will only be pushed"
+    start = entered.start + only_pushed if remote.forge is None else entered.start
+    return Entered(await remote.access.view(view.name), start, entered.commit)
+
+
+async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base) -> Entered:
+    access, source, start = remote.access, remote.newest_source, ""
+    await access.workspaces.catch_up(task.workspace)
+    if (known := await access.workspaces.view(task.workspace)) is not None and known.changes:
+        if over := await remote.why_over(known):
+            raise BadInput("workspace", over, "A workspace has one pull request: use another workspace")
+        await remote.pull(known)
+        if work.is_update or work.is_again:
+            return await _merge_base(remote, task, work, asked, known)
+        if remote.wanted.feedback:
+            # Reviewers expect only the fix, and the ref may have commits that its user has not pushed.
+            source = replace(source, commit=known.base.commit)
+            start = f"continues {known.base.branch} as it is, to fix the feedback on its pull request"
+    asked = msgspec.structs.replace(asked, commit=source.commit)
+    entered = await enter_workspace(access, task, work, source, asked)
+    return Entered(entered.view, start or entered.start + _describe_ref(remote, asked.ref), source.commit)
+
+
+async def _merge_base(
+    remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base, view: WorkspaceView
+) -> Entered:
+    """Merge the remote's base branch. The job's ref may have commits that its user has not pushed."""
+    access, base = remote.access, replace(remote.source, commit=remote.base_tip)
+    await enter_workspace(access, task, work, replace(base, commit=view.base.commit), asked)
+    await take_in_ref(access, await access.view(view.name), base, asked.ref, displaces=True)
+    start = f"continues {view.base.branch}, up to date with the remote's {remote.target.base}"
+    return Entered(await access.view(view.name), start, base.commit)
+
+
+def _describe_ref(remote: PullRequestRemote, ref: str) -> str:
+    if not remote.is_local or remote.source.commit == remote.base_tip:
+        return ""
+    if remote.newest_source.commit == remote.base_tip:
+        return f"; {ref} is behind the remote's {remote.target.base}, which is used instead"
+    return f"; {ref} has commits that the remote's {remote.target.base} lacks, which will be pushed, too"

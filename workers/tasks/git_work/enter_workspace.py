@@ -1,0 +1,286 @@
+"""Opens a job's workspace if it is new, checks that the job fits it, and brings it up to the job's ref.
+
+Conflicting files get the ref's version. The edits that this displaces are then carried like any others, so
+the branch only gains commits, and needs no force push.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import pygit2
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.gate_records import GateConfigured
+from codeconvoy.schemas.named_checks import is_same_check
+from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Listed, WorkspaceOpened
+from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.contents import read_blob
+from codeconvoy.workers.git.incoming import Lineage, contains
+from codeconvoy.workers.git.publish import branch_tip, check_name_free, check_not_checked_out
+from codeconvoy.workers.git.source import Local, Source, locate
+from codeconvoy.workers.git.trailers import of_commit
+from codeconvoy.workers.git.trees import Files, files_of, is_utf8
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
+from codeconvoy.workers.tasks.git_work.kept_changes import displacement_id
+from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
+from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, WorkspaceAccess
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+_OPEN_SECONDS = 60.0
+_LISTED_BYTES = 120
+"""The most bytes that a listed file takes in a record, without its path."""
+_OWN = "Give the job a workspace of its own: `workspace` in the job file, or --workspace NAME"
+
+
+class RefConflict(BadInput):
+    """The job's ref can't be merged into its workspace, so its agents would not see it."""
+
+
+class Entered(NamedTuple):
+    """A workspace that is ready for a job's agents."""
+
+    view: WorkspaceView
+    start: str
+    """A sentence for the user on the job's starting point."""
+    commit: str = ""
+    """The commit that it starts from, if that is not the one that its ref names."""
+
+
+async def enter_workspace(
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    asked: Base,
+    *,
+    is_replaceable: bool = False,
+) -> Entered:
+    """Make the task's workspace ready for its job. If it is new, it gets the base `asked`.
+
+    If the ref conflicts with a workspace that `is_replaceable`, the caller carries the work to a new one.
+
+    Raises:
+        BadInput: the job doesn't fit the workspace, or its ref can't be merged into it.
+        Unavailable: the repository can't be read, or the workspace does not open in time.
+    """
+    name = task.workspace
+    await access.workspaces.catch_up(name)
+    before = await access.workspaces.view(name)
+    if before is None and await access.workspaces.is_forgotten(name):
+        reason = f"{name!a} was erased by `convoy forget`, and its log was kept"
+        raise BadInput("workspace", reason, "Set another `workspace` in the job file")
+    if before is not None:
+        await asyncio.to_thread(check_job, before, work, source)
+    if before is None or before.base.missing:  # the worker that began to open it may have died
+        opened = await open_workspace(access, name, before.base if before else asked, source)
+        await asyncio.to_thread(check_job, opened, work, source)
+    view, tip = await read_branch(access, name, source)
+    lineage, branch = await access.lineage(view, source), view.base.branch
+    await asyncio.to_thread(_check_unused, source, branch, tip, lineage)
+    # The branch comes first: a person may have resolved a conflict with the ref there.
+    conflict = await take_in_branch(access, task, view, source, tip)
+    displaces = work.follows_ref and not is_replaceable
+    await take_in_ref(access, await access.view(name), source, asked.ref, displaces=displaces)
+    start = _describe_start(before, work, branch, asked.ref)
+    if work.gate is not None and view.base.gate is None:
+        start += "; its workspace was opened without a gate, so the check runs only at the end"
+    # A campaign without a check of its own leaves the settings of the workspace's check as they are.
+    elif work.gate is not None and work.gate != view.base.gate and is_same_check(work.check, view.base.check):
+        await access.writer.append(access.writer.ownerless(name, "", GateConfigured(settings=work.gate)))
+    if conflict:
+        start += f"; the branch's new commits are left out until `convoy conflicts` resolves: {conflict}"
+    return Entered(await access.view(name), start)
+
+
+def _describe_start(before: WorkspaceView | None, work: ImportWork, branch: str, ref: str) -> str:
+    if before is None or not before.changes:
+        return f"starts {branch} from {ref}: its workspace has no earlier work"
+    if not work.chooses_workspace:
+        why = "the job names its workspace"
+    elif work.branch:
+        why = "the job names this branch"
+    elif before.published is None or before.published.change < before.changes:
+        why = "it has work that is not published yet"
+    else:
+        why = "it is not merged yet (delete it to start afresh)"
+    return f"continues {branch}, up to date with {ref}: {why}"
+
+
+async def take_in_ref(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, ref: str, *, displaces: bool
+) -> None:
+    """Merge the commit of `source` into a workspace. If it `displaces`, it wins in conflicting files.
+
+    Raises:
+        RefConflict: it can't be merged.
+        Unavailable: no merge worker has answered in time.
+    """
+    conflict = await access.take_in(source, await access.lineage(view, source), source.commit, ref)
+    if displaces and conflict not in ("", STILL_MERGING):
+        conflict = await merge_displacing(access, await access.view(view.name), source, ref)
+    at, branch = f"{ref} at {source.commit[:12]}", view.base.branch
+    if conflict == STILL_MERGING:
+        raise Unavailable("git", f"{at} is still being merged", "Is `convoy worker merge` running?")
+    if conflict:
+        remedy = (
+            f"Merge {ref} into {branch} with git or `convoy conflicts`, or use a new workspace and branch"
+        )
+        raise RefConflict("ref", f"{at} conflicts with the work for {branch}: {conflict}", remedy)
+
+
+async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source: Source) -> WorkspaceView:
+    """Write the tree that the workspace begins with. If another job is first, its workspace counts."""
+    await asyncio.to_thread(_check_new_branch, source, name, base)
+    files = await asyncio.to_thread(files_of, source.repo, base.commit)
+    parts = list(listed_parts(files))
+    for number, part in enumerate(parts):
+        opened = WorkspaceOpened(
+            repository=base.repository,
+            ref=base.ref,
+            commit=base.commit,
+            branch=base.branch,
+            check=base.check,
+            prepare=base.prepare,
+            directory=base.directory,
+            follows=base.follows,
+            gate=base.gate,
+            carried_by=base.carried_by,
+            owner=base.owner,
+            files=part,
+            part=number,
+            parts=len(parts),
+        )
+        task_id = ids.derived("open", name, base.commit, number)
+        await access.writer.append(access.writer.ownerless(name, task_id, opened))
+
+    async def look() -> WorkspaceView | None:
+        view = await access.workspaces.view(name)
+        return view if view is not None and not view.base.missing else None
+
+    view = await wait_for(look, _OPEN_SECONDS)
+    if view is None:
+        reason = f"workspace {name!a} was not open after {_OPEN_SECONDS:.0f} seconds"
+        raise Unavailable("projection", reason, "See `convoy doctor`")
+    return view
+
+
+def listed_parts(files: Files) -> Iterator[tuple[Listed, ...]]:
+    """Return the base tree in parts that fit into records. Names that are not UTF-8 stay in git alone."""
+    part: list[Listed] = []
+    size = 0
+    for path, entry in files.items():
+        if not is_utf8(path):
+            continue
+        size += len(path.encode()) + _LISTED_BYTES
+        if size > MAX_PROPOSAL_BYTES:
+            yield tuple(part)
+            part, size = [], len(path.encode()) + _LISTED_BYTES
+        part.append(Listed(path=path, entry=entry))
+    yield tuple(part)
+
+
+def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
+    """Refuse a job that asks for something else than its workspace has.
+
+    Raises:
+        BadInput: names what differs.
+    """
+    base = view.base
+    if _canonical_name(work.repository) != _canonical_name(base.repository):
+        raise BadInput("repository", f"its workspace {view.name!a} is one of {base.repository!a}", _OWN)
+    for field, asked, has, is_same in (
+        ("branch", work.branch, base.branch, work.branch == base.branch),
+        ("check", work.check, base.check, is_same_check(work.check, base.check)),
+    ):
+        if asked and not is_same:
+            raise BadInput(field, f"{asked!a} differs from {has!a}, which workspace {view.name!a} has", _OWN)
+    if work.needs_gate and base.gate is None:
+        raise BadInput("until", f"a campaign needs a gate, and workspace {view.name!a} has none", _OWN)
+    if not contains(source.repo, source.commit, base.commit):
+        reason = (
+            f"{work.ref!a} no longer contains {base.commit[:12]}, which workspace {view.name!a} began with"
+        )
+        raise BadInput("ref", reason, _OWN)
+    check_name_free(source, base.branch)
+
+
+def _canonical_name(repository: str) -> str:
+    location = locate(repository)
+    if isinstance(location, Local):
+        return str(location.path.resolve()).removesuffix("/.git")
+    return location.url.rstrip("/").removesuffix(".git")
+
+
+def _check_new_branch(source: Source, workspace: str, base: Base) -> None:
+    """Refuse a new workspace's branch if it can't be created, or if it is in use."""
+    check_name_free(source, base.branch)
+    try:
+        check_not_checked_out(source, base.branch)
+    except CheckedOut as used:
+        raise BadInput(
+            "branch", used.reason, "Choose another branch, or check out another one there"
+        ) from used
+    tip = branch_tip(source, base.branch)
+    # Commits of a workspace of this name may be those of a job that has just opened it.
+    trailers = of_commit(source.repo[tip].peel(pygit2.Commit)) if tip else None
+    if trailers is not None and trailers.workspace != workspace:
+        _check_unused(source, base.branch, tip, Lineage(workspace, base.commit, ()))
+
+
+def _check_unused(source: Source, branch: str, tip: str | None, lineage: Lineage) -> None:
+    """Refuse a branch that another workspace has published to, or a forgotten one of the same name.
+
+    Raises:
+        BadInput: names the workspace.
+    """
+    if tip is None or contains(source.repo, lineage.base, tip):
+        return
+    commit = source.repo[tip].peel(pygit2.Commit)
+    trailers = of_commit(commit)
+    if trailers is None or lineage.number_of(commit):
+        return
+    which = "another" if trailers.workspace != lineage.workspace else "a forgotten"
+    reason = f"{branch!a} holds the changes of {which} workspace {trailers.workspace!a}"
+    remedy = "Choose another branch, or delete this one"
+    if trailers.workspace != lineage.workspace:
+        remedy += ". To build on it, name that workspace"
+    raise BadInput("branch", reason, remedy)
+
+
+async def merge_displacing(access: WorkspaceAccess, view: WorkspaceView, source: Source, ref: str) -> str:
+    """Take in the commit of `source`, which conflicts with the workspace. Return the reason if that fails."""
+    lineage = await access.lineage(view, source)
+    differences, held = await access.incoming(source, lineage, source.commit)
+    if differences is None:
+        return ""
+    files = (await access.workspaces.snapshot(view.name, [*filter(is_normal, differences)])).files
+    conflicting = await asyncio.to_thread(
+        lambda: [file for file in files.values() if not _merges(source, file, *differences[file.path])]
+    )
+    displacing = {file.path: (file.entry, differences[file.path][1]) for file in conflicting}
+    task_id = displacement_id(view.name, source.commit)
+    # They come last: only the last record of a large commit has this task id.
+    ordered = {path: sides for path, sides in differences.items() if path not in displacing} | displacing
+    reason = await access.propose_commit(source, lineage, task_id, ordered, source.commit, ref, held=held)
+    if not reason:
+        await access.withdraw_conflicts(source, lineage, source.commit)
+    return reason
+
+
+def _merges(source: Source, file: SeenFile, base: Entry | None, theirs: Entry | None) -> bool:
+    if file.entry in (base, theirs):
+        return True
+    if file.entry is None or base is None or theirs is None:
+        return False
+    if any(entry.mode in (Mode.SYMLINK, Mode.SUBMODULE) for entry in (file.entry, base, theirs)):
+        return False
+    ours = read_blob(source.repo, file.entry.blob) if file.content is None else file.content
+    sides = Sides(read_blob(source.repo, base.blob), ours, read_blob(source.repo, theirs.blob))
+    return merge_text(sides) is not None

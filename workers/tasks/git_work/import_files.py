@@ -1,0 +1,233 @@
+"""Begins a job: finds its workspace, and puts the files that it works on onto the log."""
+
+import asyncio
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.globs import literal_glob, matches, may_match_below
+from codeconvoy.schemas.job.reviews.test_paths import test_path_for
+from codeconvoy.schemas.job.state import GIT_ROLE
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Carried, Proposed
+from codeconvoy.schemas.results import Imported, SkippedFile, WorkspaceChoice
+from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.attributes import Attributes
+from codeconvoy.workers.git.contents import is_in_git, read_blob
+from codeconvoy.workers.git.identity import read_identity
+from codeconvoy.workers.git.new_commits import describe_behind
+from codeconvoy.workers.git.pruned import borrow, protect
+from codeconvoy.workers.git.publish import check_branch
+from codeconvoy.workers.git.push import check_push
+from codeconvoy.workers.git.selection import (
+    MAX_SKIPPED,
+    Selection,
+    Skipped,
+    SourceFile,
+    check_selected,
+    inspect,
+    match,
+    printable,
+    read_checked,
+)
+from codeconvoy.workers.git.signing import check_signing
+from codeconvoy.workers.git.source import Source, open_source, ref_name
+from codeconvoy.workers.git.trees import Files, files_of, is_utf8
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
+from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
+from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
+from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request
+from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
+from codeconvoy.workers.tasks.git_work.pull_request_remote import open_remote
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
+
+MAX_HOPS = 40
+"""Links in a row that Linux follows."""
+
+
+def linked_globs(protect: Sequence[str], links: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the further globs that keep what is read at the protected paths as it is.
+
+    `links` maps each symbolic link of the repository to its target.
+    """
+    targets, passed, latest = dict[str, None](), dict[str, None](), protect
+    for _ in range(MAX_HOPS):
+        reached = []
+        for link, target in links.items():
+            path = posixpath.normpath(posixpath.join(posixpath.dirname(link), target))
+            if path.partition("/")[0] in ("", ".", ".."):
+                continue
+            for glob in latest:
+                if matches([glob], link):
+                    reached.append(literal_glob(path))
+                elif may_match_below([glob], link):
+                    passed[literal_glob(link)] = None
+                    below = glob.strip("/").split("/")[link.count("/") + 1 :]
+                    reached.append("/".join((literal_glob(path), *below)))
+        if not (latest := [glob for glob in dict.fromkeys(reached) if glob not in targets]):
+            break
+        targets |= dict.fromkeys(latest)
+    return tuple(targets | passed)
+
+
+async def import_files(
+    access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str] | None = None
+) -> Proposed:
+    """Make the job's workspace ready, and carry the job's files to the log.
+
+    The round is answered in the task's workspace, also if another one is chosen: a void would go there, too,
+    and a round has one answer.
+
+    Raises:
+        BadInput: the job doesn't fit its workspace, could not be published, or asks for files that can't be
+            edited.
+        Unavailable: the repository can't be read, or the workspace does not open in time.
+    """
+    if work.is_again and not work.chooses_workspace:  # `HEAD` may name another branch by now
+        work = msgspec.structs.replace(work, ref=(await access.view(task.workspace)).base.ref)
+    source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
+    ref = await asyncio.to_thread(ref_name, source, work.ref)
+    view, start, commit = await _enter(access, task, work, source, ref, environment or {})
+    await asyncio.to_thread(protect, source, view.base.commit, access.cache)
+    selection, seen, linked = await _select(access, view, work, source)
+    parts = list(_parts(selection.files, seen))
+    is_elsewhere = view.name != task.workspace
+    last = () if is_elsewhere else parts.pop()
+    for part in filter(None, parts):
+        # Named by its files: if the task comes again, other ones are left.
+        task_id = ids.derived("carried", task.task_id, task.round, *(file.path for file in part))
+        carried = Proposed(snapshot=view.changes, carried=part, result=Imported(commit="", files=()))
+        await access.record(access.writer.of_round(view.name, task.job_id, task_id, 1, carried))
+    choice = WorkspaceChoice(workspace=view.name, ref=ref, change=view.changes)
+    reported_choice = choice if work.chooses_workspace and (is_elsewhere or not work.is_again) else None
+    result = Imported(
+        commit=commit or source.commit,
+        files=tuple(file.path for file in selection.files),
+        absent=selection.absent,
+        skipped=tuple(SkippedFile(path=skip.path, reason=skip.reason) for skip in selection.skipped),
+        start=start,
+        choice=reported_choice,
+        has_gate=view.base.gate is not None,
+        protected=linked,
+    )
+    if work.follows_ref and not _is_for_plan(task):
+        source = replace(source, commit=result.commit)
+        result = await add_carry_plan(access, task, work, source, view, result)
+        if work.pull_request is None:  # else `start` compares the ref with the remote itself
+            behind = await asyncio.to_thread(describe_behind, source, ref)
+            result = msgspec.structs.replace(result, behind=behind)
+    return Proposed(snapshot=0 if is_elsewhere else view.changes, carried=last, result=result, role=GIT_ROLE)
+
+
+def _is_for_plan(task: Task) -> bool:
+    """Return whether an import only adds the files that a plan names."""
+    return task.task_id == ids.task_id(task.job_id, "import", GIT_ROLE, "", 1)
+
+
+async def _enter(
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    ref: str,
+    environment: Mapping[str, str],
+) -> Entered:
+    """Check that the job's work could be published, and enter its workspace."""
+    if _is_for_plan(task):
+        view = await access.view(task.workspace)
+        taken = [change.commit for change in await access.workspaces.changes(view.name) if change.commit]
+        await asyncio.to_thread(borrow, source, [view.base.commit, *taken], access.cache)
+        return Entered(view, "")
+    asked = Base(
+        repository=work.repository,
+        ref=ref,
+        commit=source.commit,
+        branch=work.branch or f"convoy/{task.workspace}",
+        check=work.check,
+        missing=0,
+        prepare=work.prepare,
+        directory=task.directory,
+        gate=work.gate,
+        owner=task.owner,
+    )
+    if not work.is_again:
+        await asyncio.to_thread(check_push, source, check_branch(asked.branch))
+        await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))
+    if work.pull_request is not None:
+        async with open_remote(access, source, ref, work.pull_request, environment) as remote:
+            return await enter_for_pull_request(remote, task, work, asked)
+    enter = choose_workspace if work.chooses_workspace else enter_workspace
+    return await enter(access, task, work, source, asked)
+
+
+async def _select(
+    access: WorkspaceAccess, view: WorkspaceView, work: ImportWork, source: Source
+) -> tuple[Selection, Mapping[str, SeenFile], tuple[str, ...]]:
+    """Return the job's current files with their existing tests, and the targets of protected links."""
+    lineage = await access.lineage(view, source)
+    files = files_after(await asyncio.to_thread(files_of, source.repo, lineage.base), lineage.changes)
+    wanted = await asyncio.to_thread(match, files, work.files, work.exclude, work.paths)
+    linked = linked_globs(work.protect, await _links(access, view, source, files)) if work.protect else ()
+    protected = [
+        path for path in wanted if path not in work.paths and matches((*work.protect, *linked), path)
+    ]
+    left_alone = tuple(Skipped(printable(path), "is protected") for path in protected[:MAX_SKIPPED])
+    wanted = {path: wanted[path] for path in sorted(wanted.keys() - protected)}
+    tests = {path: test_path_for(path, work.test_directory) for path in wanted if work.test_directory}
+    # Names that are not UTF-8 are in git alone, and are skipped below.
+    paths = [path for path in dict.fromkeys((*wanted, *tests.values())) if is_utf8(path)]
+    snapshot = await access.workspaces.snapshot(view.name, paths, view.changes)
+    seen = snapshot.files
+    now: dict[str, Entry] = {path: file.entry for path, file in seen.items() if file.entry is not None}
+
+    def read(path: str) -> bytes:
+        content = seen[path].content
+        return read_checked(source.repo, now[path]) if content is None else content
+
+    def choose(attributes: Attributes) -> Selection:
+        chosen = inspect({**files, **now}, wanted, read, attributes)
+        chosen = replace(chosen, skipped=chosen.skipped + left_alone)
+        check_selected(chosen)
+        beside = {tests[file.path]: "" for file in chosen.files if file.path in tests}
+        existing = inspect(
+            {**files, **now}, {path: "" for path in beside if path not in wanted}, read, attributes
+        )
+        return Selection(
+            files=chosen.files + existing.files,
+            absent=chosen.absent + existing.absent,
+            skipped=chosen.skipped + existing.skipped,
+        )
+
+    with await access.attributes(source, view.name, paths) as attributes:
+        return await asyncio.to_thread(choose, attributes), seen, linked
+
+
+async def _links(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, files: Files
+) -> dict[str, str]:
+    paths = [path for path, entry in files.items() if entry.mode is Mode.SYMLINK and is_utf8(path)]
+    seen = (await access.workspaces.snapshot(view.name, paths, view.changes)).files
+    return {
+        path: (file.content or read_blob(source.repo, file.entry.blob)).decode("utf-8", "replace")
+        for path, file in seen.items()
+        if file.entry is not None and file.entry.mode is Mode.SYMLINK
+    }
+
+
+def _parts(files: Sequence[SourceFile], seen: Mapping[str, SeenFile]) -> Iterator[tuple[Carried, ...]]:
+    """Split the contents that are not on the log yet to fit records. The last part may be empty."""
+    part: list[Carried] = []
+    size = 0
+    for file in files:
+        if not is_in_git(seen[file.path]):
+            continue
+        if size + len(file.content) > MAX_PROPOSAL_BYTES:
+            yield tuple(part)
+            part, size = [], 0
+        part.append(Carried(path=file.path, content=file.content))
+        size += len(file.content)
+    yield tuple(part)

@@ -1,0 +1,71 @@
+"""Decides whose pending work a job may build on if it names no workspace.
+
+A workspace belongs to the owner of the job that has opened it. Jobs without an owner share theirs, but may
+be strangers to each other, so they avoid work that has failed. Workspaces from before jobs had owners go to
+the first user of a client who continues them.
+"""
+
+from collections.abc import Sequence
+from itertools import islice
+
+from codeconvoy.schemas.job.branch.publication import last_check
+from codeconvoy.schemas.tasks import ImportWork
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+
+_RECENT_JOBS = 10
+"""The jobs of a workspace that are examined. Each of them has examined those before it."""
+
+
+def owner_of(view: WorkspaceView, known: Sequence[WorkspaceView]) -> str | None:
+    """Return the owner of one of a ref's workspaces; None if it is still to be adopted."""
+    if view.base.owner is not None:
+        return view.base.owner
+    return next((other.base.adopted_by for other in known if other.base.adopted_by), None)
+
+
+def owned_by(owner: str, known: Sequence[WorkspaceView], *, may_adopt: bool) -> list[WorkspaceView]:
+    accepted = (owner, None) if may_adopt or not owner else (owner,)
+    return [view for view in known if owner_of(view, known) in accepted]
+
+
+def with_successors(name: str, known: Sequence[WorkspaceView]) -> list[WorkspaceView]:
+    """Return a workspace and those that have replaced it in turn, the oldest first."""
+    line: dict[str, WorkspaceView] = {}
+    for view in known:
+        if view.name == name or view.base.follows in line:
+            line[view.name] = view
+    return list(line.values())
+
+
+async def why_red(access: WorkspaceAccess, name: str, work: ImportWork) -> str:
+    """Return why a stranger's job must not build on a workspace; empty if it may."""
+    view = await access.view(name)
+    branch = view.base.branch
+    if access.jobs is None or not (view.base.check or view.base.prepare) or _has_passed(view):
+        return ""
+    if view.base.check and view.base.gate is None and not work.check:
+        # A running job may still land work that fails, and this job would publish it unchecked.
+        return f"{branch} has not passed its check"
+    last_changes: dict[str, int] = {}
+    for change in reversed(await access.workspaces.changes(name)):
+        if change.job_id and not change.commit:
+            last_changes.setdefault(change.job_id, change.number)
+    for job_id, number in islice(last_changes.items(), _RECENT_JOBS):
+        job = await access.jobs.job(job_id)
+        if job is None or job.spec is None:
+            continue
+        if (check := last_check(job)) is not None:
+            return "" if check.passed else f"{branch} has work of job {job_id}, which has failed its check"
+        if job.spec.check and number > (view.gate.green or 0):
+            return f"{branch} has unchecked work of job {job_id}"
+    return ""
+
+
+def _has_passed(view: WorkspaceView) -> bool:
+    published = view.published
+    return (
+        published is not None
+        and published.change == view.changes
+        and published.checked_commit == published.commit
+    )

@@ -1,0 +1,195 @@
+"""Publishes a workspace, pushes its branch, and opens or updates its pull request.
+
+The branch is written whatever the servers do. Each step first reads what is there, so it can be repeated.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AsyncExitStack
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Published, PullRequestLink
+from codeconvoy.schemas.tasks import PublishWork, Task
+from codeconvoy.workers.git.forge.markdown import has_sections, new_body, updated_body
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState
+from codeconvoy.workers.git.outgoing import fork_point
+from codeconvoy.workers.git.pruned import open_base
+from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
+from codeconvoy.workers.tasks.git_work.forge_pause import rate_limit_seconds
+from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
+from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of, open_remote
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+_PROJECTION_SECONDS = 60.0
+_MAX_PROBLEM_CHARS = 9_500
+_NO_FORGE = "the host is not a forge with a token, so the branch was only pushed"
+
+
+class Description(Protocol):
+    """The text and the state of a pull request."""
+
+    @property
+    def is_draft(self) -> bool: ...
+
+    def title(self) -> str: ...
+
+    def sections(self) -> dict[str, str]: ...
+
+
+Describe = Callable[[Sequence[JobState], Published, Collection[str], Sequence[Change]], Description]
+"""Takes a workspace's jobs, what is published, the tasks in the diff, and the changes. The process that hosts
+the worker provides it, so that a pull request shows the same goals as the terminal and the board."""
+
+
+async def publish_pull_request(
+    access: WorkspaceAccess,
+    jobs: Jobs,
+    describe: Describe,
+    task: Task,
+    work: PublishWork,
+    environment: Mapping[str, str],
+    *,
+    raises_rate_limit: bool = False,
+) -> Proposed:
+    """Do what `publish_changes` does, and update the pull request. Its link names what has failed there."""
+    wanted = work.pull_request
+    assert wanted is not None, "the job has a pull request"
+    await access.workspaces.catch_up(task.workspace)
+    view = await access.view(task.workspace)
+    async with AsyncExitStack() as stack:
+        remote, failure = None, None
+        try:
+            source = await asyncio.to_thread(open_base, view.base, access.cache)
+            remote = await stack.enter_async_context(
+                open_remote(access, source, view.base.ref, wanted, environment)
+            )
+            await remote.pull(view)
+        except (BadInput, Unavailable) as error:
+            failure = error
+        proposed = await publish_changes(access, task, work)
+        published = proposed.result
+        assert isinstance(published, Published), "publishing has no other result"
+        update = _Update(jobs, describe, task, await access.view(task.workspace), published)
+        if remote is not None and failure is None:
+            try:
+                await update.run(remote)
+            except (BadInput, Unavailable) as error:
+                failure = error
+    if failure is not None and raises_rate_limit and rate_limit_seconds(failure):
+        raise failure
+    link = update.link
+    if failure is not None and published.change:
+        command = f"convoy publish {task.job_id[:8]}".strip()
+        step = "the pull request was not updated" if link.number else "it has no pull request yet"
+        problem = (
+            f"{step}: {failure.reason[:_MAX_PROBLEM_CHARS]}. {failure.remedy}. Continue with `{command}`"
+        )
+        link = replace(link, problem=problem)
+    return replace(proposed, result=replace(published, pull_request=link))
+
+
+class _Update:
+    """One update of a pull request. `link` records the steps that are done."""
+
+    def __init__(
+        self, jobs: Jobs, describe: Describe, task: Task, view: WorkspaceView, published: Published
+    ) -> None:
+        self._jobs, self._task, self._view, self._published = jobs, task, view, published
+        self._describe, known = describe, link_of(view)
+        job_ids = tuple(dict.fromkeys(filter(None, (*known.jobs, task.job_id))))
+        self.link: PullRequestLink = replace(known, jobs=job_ids, note="", problem="")
+
+    async def run(self, remote: PullRequestRemote) -> None:
+        repo, tip = remote.source.repo, self._published.commit
+        paths = await asyncio.to_thread(
+            lambda: changed_files(repo, fork_point(repo, tip, remote.base_tip), tip)
+        )
+        pull = await remote.find(self._view)
+        if not self._published.change or (pull is None and not paths):
+            self.link = replace(self.link, note="there is no change to propose")
+            return
+        await remote.check_branch(self._view, tip)
+        if pull is not None:
+            self.link = replace(self.link, repository=remote.repository, number=pull.number, url=pull.url)
+            if pull.state is not PullRequestState.OPEN:
+                remedy = "Reopen it" if pull.state is PullRequestState.CLOSED else "Push the branch yourself"
+                raise BadInput("pull_request", f"{pull.url} was {pull.state}", remedy)
+        pushed, printed = await remote.push(self._view, tip)
+        settings = PullRequestSpec(
+            remote=remote.wanted.remote, fork=remote.wanted.fork, base=remote.target.base
+        )
+        self.link = replace(self.link, repository=remote.repository, settings=settings, commit=pushed)
+        if remote.forge is None:
+            self.link = replace(self.link, url=printed or self.link.url, note=_NO_FORGE)
+            return
+        changes = await remote.access.workspaces.changes(self._view.name, 0, self._published.change)
+        landed = {change.task_id for change in changes if any(file.path in paths for file in change.files)}
+        job_ids = dict.fromkeys(filter(None, (*(change.job_id for change in changes), *self.link.jobs)))
+        report = self._describe(await self._read_jobs(list(job_ids)), self._published, landed, changes)
+        if pull is None:
+            await self._open(remote, remote.forge, report)
+        else:
+            await self._edit(remote.forge, pull, report)
+
+    async def _read_jobs(self, job_ids: Sequence[str]) -> list[JobState]:
+        """Read the jobs, the oldest first, and the task's own one last."""
+        task = self._task
+
+        async def look() -> JobState | None:
+            job = await self._jobs.job(task.job_id)
+            return job if job is not None and task.task_id in job.tasks else None
+
+        own = [await wait_for(look, _PROJECTION_SECONDS)] if task.job_id else []
+        others = [await self._jobs.job(job_id) for job_id in job_ids if job_id != task.job_id]
+        jobs = [*sorted(filter(None, others), key=lambda job: job.submitted_at), *filter(None, own)]
+        if None in own or not jobs:
+            raise Unavailable("projection", "the projection lacks the job", "See `convoy doctor`")
+        return jobs
+
+    async def _open(self, remote: PullRequestRemote, forge: Forge, report: Description) -> None:
+        assert remote.head is not None, "a forge has the repository of the branch"
+        title, branch = remote.wanted.title or report.title(), self._published.branch
+        body = f"{new_body(report.sections())}\n\n{await remote.signature(self._view)}"
+        try:
+            pull = await forge.create(
+                remote.head, branch, remote.target.base, title, body, is_draft=report.is_draft
+            )
+        except (BadInput, Unavailable):
+            # Another job was faster, or only the reply was lost.
+            if (existing := await remote.find(self._view)) is None:
+                raise
+            await self._edit(forge, existing, report)
+            return
+        lacks_draft = report.is_draft and not pull.is_draft
+        note = "the job has not succeeded, but the forge has made no draft" if lacks_draft else ""
+        self.link = replace(self.link, number=pull.number, url=pull.url, is_draft=report.is_draft, note=note)
+
+    async def _edit(self, forge: Forge, pull: PullRequest, report: Description) -> None:
+        known = link_of(self._view)
+        self.link = replace(self.link, number=pull.number, url=pull.url)
+        pull = await forge.pull_request(pull.number)  # a person may have edited it during the push
+        body, kept = updated_body(pull.body, report.sections())
+        if not known.number and not has_sections(pull.body):  # a person has opened it
+            body, kept = f"{pull.body}\n\n{new_body(report.sections())}".lstrip(), []
+        if body != pull.body:
+            await forge.set_body(pull, body)
+        notes = (
+            [f"a person has edited these parts, so they were not updated: {', '.join(kept)}"] if kept else []
+        )
+        # A person's choice stays until the outcome of the work changes.
+        is_new = report.is_draft != known.is_draft if known.number else has_sections(pull.body)
+        if is_new and pull.is_draft != report.is_draft:
+            try:
+                await forge.set_draft(pull, is_draft=report.is_draft)
+            except BadInput as error:  # not every repository can have drafts
+                wanted_state = "a draft" if report.is_draft else "ready"
+                notes.append(f"it was not marked as {wanted_state}: {error.reason}")
+        self.link = replace(self.link, is_draft=report.is_draft, note="; ".join(notes))

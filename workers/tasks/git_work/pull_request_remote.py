@@ -1,0 +1,209 @@
+"""The server side of a workspace with a pull request: the base branch, the pushed branch, and the forge."""
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+
+from codeconvoy.schemas.errors import BadInput, CheckedOut
+from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.git.forge.connect import open_forge
+from codeconvoy.workers.git.forge.hosts import find_host
+from codeconvoy.workers.git.forge.markdown import marker
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState, RepositoryName
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.outgoing import check_outgoing
+from codeconvoy.workers.git.publish import branch_tip, move_branch
+from codeconvoy.workers.git.remote_access import read_transport
+from codeconvoy.workers.git.remotes import PullRequestTarget, find_target, without_login
+from codeconvoy.workers.git.source import Local, Source
+from codeconvoy.workers.git.transfer import GitServer
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+
+
+def link_of(view: WorkspaceView) -> PullRequestLink:
+    return (view.published.pull_request if view.published else None) or PullRequestLink()
+
+
+@dataclass(frozen=True, slots=True)
+class PullRequestRemote:
+    """The remotes of one task, with their branches as they were when it began."""
+
+    access: WorkspaceAccess
+    source: Source
+    wanted: PullRequestSpec
+    target: PullRequestTarget
+    server: GitServer
+    """The repository that gets the branch."""
+    branches: Mapping[str, str]
+    """The tips of that repository's branches."""
+    base_tip: str
+    forge: Forge | None
+    """None if the host is not a known forge. The branch is then only pushed."""
+    head: RepositoryName | None
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the job's repository is a clone. Otherwise publishing pushes the branch itself."""
+        return isinstance(self.source.location, Local)
+
+    @property
+    def newest_source(self) -> Source:
+        """The source at the tip of the base branch, if the user's clone is only behind it."""
+        is_behind = self.is_local and contains(self.source.repo, self.base_tip, self.source.commit)
+        return replace(self.source, commit=self.base_tip) if is_behind else self.source
+
+    async def check_rights(self, branch: str) -> None:
+        """Check that the job could push a branch, and open a pull request for it.
+
+        Raises:
+            BadInput: it could not.
+            Unavailable: a server can't be reached.
+        """
+        if branch == self.target.base:
+            raise BadInput("branch", f"{branch!a} is the base of the pull request", "Choose another branch")
+        if self.is_local:
+            await asyncio.to_thread(self.server.check_push, self.source, branch)
+        if self.forge is not None and self.head is not None:
+            await self.forge.check_head(self.head)
+            await self.forge.check_access(self.target.base)
+
+    async def check_branch(self, view: WorkspaceView, tip: str) -> None:
+        """Check that a commit may be the tip of a workspace's pull request.
+
+        Raises:
+            BadInput: it may not, or the workspace has its pull request in another repository.
+        """
+        link = link_of(view)
+        if link.number and link.repository != self.repository:
+            remedy = "Name the same remote as before, or use another --workspace"
+            raise BadInput("pull_request.remote", f"the workspace has the pull request {link.url}", remedy)
+        pushed = await self.pushed(view) if link.commit else None
+        await asyncio.to_thread(check_outgoing, self.source.repo, tip, self.base_tip, pushed, self.wanted)
+
+    @property
+    def repository(self) -> str:
+        """The URL of the repository that gets the pull request, as the log may hold it."""
+        return self.forge.url if self.forge else without_login(self.target.base_url)
+
+    async def pushed(self, view: WorkspaceView) -> str | None:
+        """Return the tip of the workspace's branch on the server, fetched; None if it is not there."""
+        branch = view.base.branch
+        if not self.is_local:
+            return await asyncio.to_thread(branch_tip, self.source, branch)
+        if (tip := self.branches.get(branch)) is not None:
+            await asyncio.to_thread(self.server.fetch, self.source, branch, tip)
+        return tip
+
+    async def signature(self, view: WorkspaceView) -> str:
+        """Return the marker of a workspace's pull request. Other fleets may use the same workspace name."""
+        first = await self.access.workspaces.changes(view.name, 0, min(view.changes, 1))
+        return marker("workspace", view.name, *(change.task_id for change in first))
+
+    async def find(self, view: WorkspaceView) -> PullRequest | None:
+        """Return the workspace's pull request, also if a worker died before it could record it."""
+        if self.forge is None or self.head is None:
+            return None
+        if (link := link_of(view)).number and link.repository == self.repository:
+            return await self.forge.pull_request(link.number)
+        signature = await self.signature(view)
+        pulls = await self.forge.pull_requests_of(self.head, view.base.branch)
+        pending = (pull for pull in pulls if pull.state is PullRequestState.OPEN)
+        return next(pending, None) or next((pull for pull in pulls if signature in pull.body), None)
+
+    async def why_over(self, view: WorkspaceView) -> str:
+        """Return why a workspace can take no more work; empty if it can."""
+        if (pull := await self.find(view)) is not None:
+            return "" if pull.state is PullRequestState.OPEN else f"{pull.url} was {pull.state}"
+        is_deleted = link_of(view).commit and view.base.branch not in self.branches and self.forge is None
+        return f"{view.base.branch} was deleted on the remote" if is_deleted else ""
+
+    async def pull(self, view: WorkspaceView) -> None:
+        """Bring what people have pushed to the pull request into the local branch, or into the workspace.
+
+        Raises:
+            BadInput: the two branches can't be joined.
+        """
+        if not self.is_local:
+            return
+        source, branch, last = self.source, view.base.branch, link_of(view).commit
+        theirs, ours = await self.pushed(view), branch_tip(source, branch)
+        if theirs is None or theirs == last or contains(source.repo, ours or view.base.commit, theirs):
+            return
+        if ours is not None and (ours == last or contains(source.repo, theirs, ours)):
+            with suppress(CheckedOut):
+                if await asyncio.to_thread(move_branch, source, branch, ours, theirs):
+                    return
+        conflict = "it has another history"
+        if last and contains(source.repo, theirs, last):
+            conflict = await self.access.take_in(
+                source, await self.access.unpublished(view, source), theirs, branch
+            )
+        if conflict:
+            reason = f"the remote's {branch!a}, at {theirs[:12]}, can't be taken in: {conflict}"
+            raise BadInput("branch", reason, "Merge it into the local branch with git, or use another branch")
+
+    async def push(self, view: WorkspaceView, tip: str) -> tuple[str, str]:
+        """Push a published commit. Return the tip of the remote's branch, and the link that it has printed.
+
+        Raises:
+            BadInput: the remote refuses, or its branch has commits that would be lost.
+            Unavailable: it can't be reached.
+        """
+        repo, branch, current = self.source.repo, view.base.branch, await self.pushed(view)
+        if not self.is_local or current == tip:
+            return tip, ""
+        if current is not None and not contains(repo, tip, current):
+            if contains(repo, current, tip) and contains(
+                repo, branch_tip(self.source, branch) or tip, current
+            ):
+                return current, ""  # another job has published more, and pushed it
+            if current != link_of(view).commit:  # if it is that, the user has rewritten the local branch
+                reason = f"the remote's {branch!a} has commits that the branch lacks"
+                raise BadInput("branch", reason, "Merge them into the local branch with git")
+        try:
+            return tip, await asyncio.to_thread(self.server.push, self.source, branch, current, tip)
+        except BadInput:
+            now = await asyncio.to_thread(self.server.branches, self.source)
+            if now.get(branch) == current:
+                raise
+        return await replace(self, branches=now).push(view, tip)
+
+
+@asynccontextmanager
+async def open_remote(
+    access: WorkspaceAccess, source: Source, ref: str, wanted: PullRequestSpec, environment: Mapping[str, str]
+) -> AsyncIterator[PullRequestRemote]:
+    """Read the branches of a pull request's remotes, and fetch its base.
+
+    Raises:
+        BadInput: a remote or the base branch does not exist, or there is no access to it.
+        Unavailable: a server can't be reached.
+    """
+    target = find_target(source, ref, wanted)
+    transport = await asyncio.to_thread(read_transport, source, follows_user=access.identity.follows_user)
+    host_name = transport.host_name if isinstance(source.location, Local) else None
+    if host := await asyncio.to_thread(find_host, target.base_url, environment, host_name):
+        host = await asyncio.to_thread(host.with_alias, target.head_url, host_name)
+    head = host.name_of(target.head_url) if host else None
+    if host is not None and head is None:
+        raise BadInput(
+            "pull_request.fork", f"it is not a repository on {host.url}", "Name a fork on that forge"
+        )
+    upstream, server = (
+        host.git_server(url, transport) if host else GitServer(url, transport)
+        for url in (target.base_url, target.head_url)
+    )
+    bases = await asyncio.to_thread(upstream.branches, source)
+    if target.base not in bases:
+        reason = f"{without_login(target.base_url)} has no branch {target.base!a}"
+        raise BadInput("pull_request.base", reason, "Push it first, or name another one: --pr-base BRANCH")
+    await asyncio.to_thread(upstream.fetch, source, target.base, bases[target.base])
+    branches = bases if server == upstream else await asyncio.to_thread(server.branches, source)
+    async with AsyncExitStack() as stack:
+        forge = await stack.enter_async_context(open_forge(host, target.base_url)) if host else None
+        yield PullRequestRemote(
+            access, source, wanted, target, server, branches, bases[target.base], forge, head
+        )

@@ -1,0 +1,197 @@
+"""Reverts the changes of a job by an ordinary change.
+
+If later edits of others can't be separated from the job's, the file is left as it is and reported.
+"""
+
+import asyncio
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job.state import GIT_ROLE
+from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import RevertWork, Task
+from codeconvoy.workers.git.contents import read_contents
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
+from codeconvoy.workers.runtime.projection.undoes import undone_by_path
+from codeconvoy.workers.tasks.git_work.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
+
+_NAMED = 5
+"""Files that a summary names."""
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """A version of a file. If it has no entry, the file does not exist."""
+
+    entry: Entry | None
+    content: bytes | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class OwnChange:
+    """A job's consecutive changes of one file, taken as one step."""
+
+    before: Version
+    after: Version
+
+
+def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
+    """Return the file without these ordered steps; None if they can't be separated from other changes.
+
+    A step that nobody went on from is set back to what was before. Else git merges the opposite of the step
+    into the file.
+    """
+    for step in reversed(steps):
+        if now.entry == step.after.entry:
+            now = step.before
+            continue
+        if now.entry == step.before.entry:  # somebody has taken it back already
+            continue
+        merged = _without(now, step)
+        if merged is None:
+            return None
+        now = merged
+    return now
+
+
+def _without(now: Version, step: OwnChange) -> Version | None:
+    entries = now.entry, step.before.entry, step.after.entry
+    if any(entry is None or entry.mode in (Mode.SYMLINK, Mode.SUBMODULE) for entry in entries):
+        return None
+    here, before, after = (entry for entry in entries if entry is not None)
+    content = merge_text(Sides(step.after.content, now.content, step.before.content))
+    if content is None:
+        return None
+    mode = before.mode if here.mode is after.mode else here.mode
+    return Version(Entry(blob=blob_id(content), mode=mode), content)
+
+
+async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Proposed:
+    """Propose the files without the changes of a job. Files that have to stay are named in the summary.
+
+    What fits into no record takes several changes. If a task comes again, it finds what is left to be done.
+
+    Raises:
+        AgentError: one of several changes has not landed.
+        BadInput: the workspace is not open, or a user's goal can't be taken back as a whole.
+        Unavailable: a content can't be read.
+    """
+    view = await access.workspaces.view(task.workspace)
+    if view is None:
+        raise BadInput("workspace", f"{task.workspace!a} is not open", "Name the workspace of the job")
+    changes = await access.workspaces.changes(task.workspace)
+    own = [
+        change
+        for change in changes
+        if not change.commit  # a person's commit is taken in under the id of the job that finds it
+        and work.covers(change.job_id, change.task_id)
+    ]
+    tasks = tuple(dict.fromkeys(change.task_id for change in own)) if work.rescues else work.tasks
+    changed = dict.fromkeys(path for change in own for path, _, _ in change.files)
+    paths = [path for path in changed if not work.paths or path in work.paths]
+    now = await access.workspaces.snapshot(task.workspace, paths, max(task.after, view.changes))
+    edits: list[Edit] = []
+    stayed: list[str] = []
+    undone = undone_by_path(changes)
+    for path in paths:
+        versions = await access.workspaces.versions(task.workspace, path)
+        known = await read_contents(access.workspaces, task.workspace, versions, view.base, access.cache)
+        file = now.files[path]
+        steps = own_steps(known, {change.number for change in own}, undone.get(path, ()))
+        current = next(version for version in reversed(known) if version.entry == file.entry)
+        without = await asyncio.to_thread(reverted, Version(file.entry, current.content), steps)
+        if without is None:
+            stayed.append(path)
+        elif without.entry != file.entry:
+            edits.append(_edit(file, without))
+    if stayed and work.tasks and not work.paths and not task.job_id:  # half a goal is of no use
+        reason = f"others have built on {first_names(stayed, _NAMED)}"
+        raise BadInput("TASK", reason, "Undo the later work first, or single files: --file PATH")
+    whole = Proposed(
+        snapshot=now.number,
+        terms=task.terms,
+        result=Worked(reverts=work.job_id, reverted_tasks=tasks, stayed=tuple(stayed)),
+        role=GIT_ROLE,
+        summary=_summary(work, len(edits), stayed, is_by_user=not task.job_id),
+    )
+    if own and not task.job_id:
+        message = _message(own, whole.summary, is_whole=not (stayed or work.paths))
+        whole = msgspec.structs.replace(whole, message=message)
+    *parts, last = parts_of(edits, MAX_EDITS)
+    for part in parts:
+        await _land(access, task, msgspec.structs.replace(whole, edits=tuple(part)))
+    return msgspec.structs.replace(whole, edits=tuple(last))
+
+
+async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:
+    # Named by its files: if the task comes again, fewer are left, and another part is another proposal.
+    part_id = ids.derived("revert", task.task_id, task.round, *(edit.path for edit in part.edits))
+    answer = await access.writer.answer(access.writer.further(task, part_id, part), MERGE_SECONDS)
+    if answer is None or answer.kind is not AnswerKind.LANDED:
+        reason = answer.reason if answer else "it is still being merged"
+        raise AgentError(
+            f"{part.edits[0].path} and {len(part.edits) - 1} more stay: {reason}", retryable=True
+        )
+
+
+def own_steps(versions: Sequence[SeenFile], own: set[int], undone: Collection[int] = ()) -> list[OwnChange]:
+    """Return the steps in which these changes edit a file. Consecutive changes are one step.
+
+    A step is dropped if others have reverted it. If somebody makes the same edit again later, that is their
+    own work. The `undone` changes are neither steps nor reverts.
+    """
+    steps: list[OwnChange] = []
+    before = Version(None)
+    was_own = False
+    for version in versions:
+        after = Version(version.entry, version.content)
+        is_own = version.change in own and version.change not in undone
+        if is_own and was_own:
+            steps[-1] = OwnChange(steps[-1].before, after)
+        elif is_own:
+            steps.append(OwnChange(before, after))
+        elif version.change not in undone:
+            restored = (i for i, step in enumerate(steps) if step.before.entry == after.entry)
+            del steps[next(restored, len(steps)) :]
+        before, was_own = after, is_own
+    return steps
+
+
+def _edit(file: SeenFile, without: Version) -> Edit:
+    is_same_content = file.entry and without.entry and file.entry.blob == without.entry.blob
+    new_content = None if is_same_content else without.content
+    return Edit(
+        path=file.path,
+        base=file.entry,
+        result=without.entry,
+        found_at=file.offset,
+        content=new_content,
+    )
+
+
+def _message(own: Sequence[Change], summary: str, *, is_whole: bool) -> str:
+    """Return the commit message of a user's undo, which names the work as `git revert` does."""
+    more = f" and {len(own) - 1} more" if own[1:] else ""
+    title = f'Revert {"" if is_whole else "a part of "}"{own[0].summary or own[0].role}"{more}'
+    return f"{title}\n\n{summary[:1].upper()}{summary[1:]}."
+
+
+def _summary(work: RevertWork, count: int, stayed: Sequence[str], *, is_by_user: bool) -> str:
+    files = "1 file" if count == 1 else f"{count} files"
+    owner = f"task {work.tasks[0][:8]}" if work.tasks and is_by_user else f"job {work.job_id[:8]}"
+    done = f"undo {files} of {owner}" if count else "nothing to undo"
+    if not stayed:
+        return done
+    named = ", ".join(stayed[:_NAMED]) + (" …" if len(stayed) > _NAMED else "")
+    return f"{done}; others have built on {named}, which stay"

@@ -1,0 +1,223 @@
+"""Merges a proposal with what has landed since its snapshot: tasks of the role `merge`, and of mergers.
+
+git merges the trees. What it could not merge is left to rules on syntax trees (`structural`), or to an agent
+(`semantic`). A merge is never trusted because it is clean: see `validate`.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import AgentError, FilesNotMerged, MergeNotConfirmed
+from codeconvoy.schemas.events import Entry, Strategy, Usage
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.merge_rules import needs_check
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Edit, Proposed
+from codeconvoy.schemas.tasks import MergeWork, ReleaseWork, Task
+from codeconvoy.schemas.workspace.holding import keeps_approval
+from codeconvoy.workers.agents.contract import Agent, Context, Edits, Intent, Merge
+from codeconvoy.workers.agents.validators import DROPPED, lost_by_merge
+from codeconvoy.workers.git.attributes import Attributes, names_above
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.llm.usage import total
+from codeconvoy.workers.merge.partial_merge import partial_merge
+from codeconvoy.workers.merge.three_way import (
+    Clash,
+    MergedFile,
+    MergedTree,
+    merge_by_structure,
+    merge_trees,
+    unite,
+)
+from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile, Snapshot
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
+from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_sides
+from codeconvoy.workers.tasks.task_handler import Executor
+
+MAX_NAMES = 5
+MAX_INTENTS = 20
+"""The number of a side's latest intents that an agent is shown."""
+
+
+class MergeTasks(Executor):
+    """The `Executor` of merges."""
+
+    def __init__(self, files: FileReader, records: Records, agent: Agent | None = None) -> None:
+        """`agent` merges regions; without one only git merges."""
+        self._files, self._records, self._agent = files, records, agent
+
+    @override
+    async def close(self) -> None:
+        if self._agent is not None:
+            await self._agent.close()
+
+    @override
+    async def execute(self, task: Task) -> Proposed:
+        match work := task.work:
+            case ReleaseWork():
+                return await HeldProposals(self._files, self._records).release(task, work)
+            case MergeWork():
+                return await self._merge(task, work)
+        raise AgentError(f"role {task.role} can't do {type(work).__name__}")
+
+    async def _merge(self, task: Task, work: MergeWork) -> Proposed:
+        record = await self._records.proposal(task.workspace, work.proposal)
+        if record is None or not isinstance(record.payload, Proposed):
+            raise AgentError("the proposal is not on the log any more")
+        proposed = record.payload
+        if work.merge.strategy is Strategy.LAST_WRITER_WINS:
+            return msgspec.structs.replace(proposed, merge=work.merge)
+        sides = await read_sides(self._files, task.workspace, proposed, task.after)
+        merged = await asyncio.to_thread(merge_trees, sides.base, sides.ours, sides.theirs, sides.contents)
+        usage = proposed.usage
+        if merged.clashes:
+            merged = await self._unite(task.workspace, merged)
+        if merged.clashes and work.merge.strategy is Strategy.STRUCTURAL:
+            merged = await asyncio.to_thread(
+                merge_by_structure, merged, is_checked_later=proposed.terms.is_gated
+            )
+        if merged.clashes:
+            if work.merge.strategy is not Strategy.SEMANTIC or self._agent is None:
+                raise FilesNotMerged(*((clash.path, clash.reason) for clash in merged.clashes))
+            merged, usage = await self._ask(self._agent, task, proposed, sides, merged)
+        await asyncio.to_thread(_check, merged.merged)
+        if proposed.confirms_merges:
+            _ask_to_confirm(merged.merged)
+        edits = merged_edits(proposed, sides.now, merged, sides.contents)
+        # A queued proposal is merged again, and still needs the check that its first merge needed.
+        rules = tuple(sorted({*proposed.rules, *merged.rules}))
+        result = msgspec.structs.replace(proposed, edits=edits, merge=work.merge, usage=usage, rules=rules)
+        if work.merge.strategy is Strategy.SEMANTIC or needs_check(merged.rules):
+            result = msgspec.structs.replace(result, keeps_own_lines=False)
+        if proposed.approval is None or not proposed.terms.is_gated or keeps_approval(result):
+            return result
+        held = HeldProposals(self._files, self._records)
+        is_same = await held.keeps_own_lines(task.workspace, proposed, result)
+        return msgspec.structs.replace(result, keeps_own_lines=is_same)
+
+    async def _unite(self, workspace: str, merged: MergedTree) -> MergedTree:
+        names = names_above(clash.path for clash in merged.clashes)
+        read = (await self._files.snapshot(workspace, names)).files.values()
+        with Attributes({file.path: file.content for file in read if file.content is not None}) as attributes:
+            return await asyncio.to_thread(unite, merged, attributes.is_union)
+
+    # Merging by regions -----------------------------------------------------------------------------
+
+    async def _ask(
+        self,
+        agent: Agent,
+        task: Task,
+        proposed: Proposed,
+        sides: MergeSides,
+        merged: MergedTree,
+    ) -> tuple[MergedTree, Usage | None]:
+        """Have an agent merge the files that git could not, one after the other."""
+        files, done = dict(merged.files), list(merged.merged)
+        usages = [proposed.usage]
+        changes = await self._files.workspaces.changes(task.workspace, proposed.snapshot, sides.now.number)
+        author = (Intent(proposed.role, proposed.summary, proposed.terms.goal),)
+        for clash in merged.clashes:
+            context = merge_context(task, clash, intents_of(changes, clash.path), author, sides.now.number)
+            answer = await agent.work(context)
+            if not isinstance(answer, Edits) or len(answer.files) != 1 or answer.files[0].content is None:
+                raise FilesNotMerged((clash.path, "a merge is the content of its one file"))
+            content = answer.files[0].content
+            assert clash.sides is not None
+            if refusal := context.merge.partial.refusal(content) if context.merge else "":
+                raise FilesNotMerged((clash.path, refusal))
+            if lost := "" if DROPPED in answer.summary else lost_by_merge(clash.path, clash.sides, content):
+                raise FilesNotMerged((clash.path, f"the merge lost what one side has: {lost}"))
+            files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
+            done.append(MergedFile(clash.path, content, clash.sides))
+            usages.append(answer.usage)
+        usage = total([part for part in usages if part is not None])
+        return MergedTree(files, tuple(done), ()), usage
+
+
+def intents_of(changes: Sequence[Change], path: str) -> tuple[Intent, ...]:
+    intents = [
+        Intent(change.role, change.summary)
+        for change in changes
+        if any(file.path == path for file in change.files)
+    ]
+    return tuple(intents[-MAX_INTENTS:])
+
+
+def merge_context(
+    task: Task, clash: Clash, ours: tuple[Intent, ...], theirs: tuple[Intent, ...], snapshot: int
+) -> Context:
+    """Return an agent's context for a file that git could not merge.
+
+    Raises:
+        AgentError: it can't be merged by regions.
+    """
+    sides = clash.sides
+    if sides is None:
+        raise FilesNotMerged((clash.path, clash.reason))
+
+    def seen(content: bytes | None) -> SeenFile:
+        entry = None if content is None else Entry(blob=blob_id(content), mode=clash.mode)
+        return SeenFile(clash.path, entry, content=content)
+
+    merge = Merge(partial_merge(sides), seen(sides.theirs), (ours, theirs))
+    own = msgspec.structs.replace(task, path=clash.path)
+    return Context(own, seen(sides.ours), base=seen(sides.base), merge=merge, snapshot=snapshot)
+
+
+def merged_edits(
+    proposed: Proposed, now: Snapshot, merged: MergedTree, known: Mapping[str, bytes]
+) -> tuple[Edit, ...]:
+    """Return the merged tree as edits of the newest snapshot. `known` are contents by blob id."""
+    edits_by_path = {edit.path: edit for edit in proposed.edits}
+    contents = {**known, **{blob_id(file.content): file.content for file in merged.merged}}
+    contents |= {
+        edit.result.blob: edit.content for edit in proposed.edits if edit.result and edit.content is not None
+    }
+    edits = []
+    for path, file in now.files.items():
+        result = merged.files.get(path)
+        if result == file.entry:
+            continue
+        same = file.entry is not None and result is not None and file.entry.blob == result.blob
+        new_content = None if same or result is None else contents.get(result.blob)
+        strategies = edits_by_path[path].strategies if path in edits_by_path else ()
+        edits.append(
+            Edit(
+                path=path,
+                base=file.entry,
+                result=result,
+                found_at=file.offset,
+                content=new_content,
+                strategies=strategies,
+            )
+        )
+    return tuple(edits)
+
+
+def _ask_to_confirm(merged: Sequence[MergedFile]) -> None:
+    """Refuse a merge that a check can't judge: each side tests its own feature, and nobody both at once."""
+    files = [
+        (file.path, f"rules have merged two changes of {first_names(file.to_confirm, MAX_NAMES)}")
+        for file in merged
+        if file.to_confirm
+    ]
+    if files:
+        raise MergeNotConfirmed(*files)
+
+
+def _check(merged: Sequence[MergedFile]) -> None:
+    """Refuse a merge that is clean and broken, or too large."""
+    against = [
+        (file.path, text) for file in merged for text in objections(file.path, file.content, file.sides)
+    ]
+    against += [
+        (file.path, f"it has {len(file.content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}")
+        for file in merged
+        if len(file.content) > MAX_PROPOSAL_BYTES
+    ]
+    if against:
+        raise FilesNotMerged(*against)

@@ -1,1 +1,0 @@
-"""The tasks of the service role `merge`, and of roles whose agents merge."""
